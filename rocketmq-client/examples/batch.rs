@@ -1,4 +1,4 @@
-//! Sends a list of messages that needs several requests, and reports the outcome of each.
+//! Sends a list of messages that is too long for one request, and reports each request's outcome.
 
 use std::{error::Error, time::Duration};
 
@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let (queue, offset) = (receipt.queue(), receipt.queue_offset());
                 println!("messages {:?} are in {queue}, from offset {offset} on", sent.messages);
             }
-            // With `Certainty::Unknown`, the broker may have all of them.
+            // With `Certainty::Unknown`, the broker may have stored all of these messages.
             Err(error) => println!("messages {:?}, {}: {error}", sent.messages, error.certainty()),
         }
     }

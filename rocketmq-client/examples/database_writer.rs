@@ -1,4 +1,4 @@
-//! Writes a backlog to a database in the order of each queue, with one insert for up to 100 rows or 50 ms.
+//! Writes a backlog to a database in queue order. Each insert collects up to 100 rows, for at most 50 ms.
 
 use std::{
     error::Error,
@@ -20,7 +20,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         producer.send(Message::new("readings", row.to_string())).await?;
     }
 
-    // A batch has consecutive messages of one queue. If its insert fails, it is repeated before any later message of that queue.
+    // A batch contains consecutive messages from one queue. If its insert fails, the batch is retried before
+    // any later message of that queue.
     let consumer = client
         .group_consumer("writers")
         .subscribe("readings", MessageFilter::All)
@@ -40,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let stopping = async {
         drop(database.subscribe().wait_for(|table| table.rows >= BACKLOG).await);
         let elapsed = began.elapsed();
-        // Waits for the inserts in progress, and commits. That ends `writing`.
+        // Waits for the inserts in progress and commits the offsets. `writing` then completes.
         client.shutdown(Duration::from_secs(10)).await;
         Ok(elapsed)
     };

@@ -1,7 +1,8 @@
-//! Writes each message to SQLite exactly once, by keeping the offset of its queue in the transaction of its row.
+//! Writes each message to SQLite exactly once, by storing the queue's offset in the same transaction as the
+//! row.
 //!
-//! Without arguments it fills an embedded broker and ends. With `NAMESRV FILE` it is one writer of the topic `ledger-entries`, until Ctrl-C.
-//! Any number of writers can share the file.
+//! Without arguments, the example runs against an embedded broker and exits. With `NAMESRV FILE`, it writes
+//! the `ledger-entries` topic to the file until Ctrl-C. Any number of writers can share the file.
 
 use std::{
     env,
@@ -33,9 +34,10 @@ fn spawn_writer(client: &Client, database: Database) -> Result<RunHandle, Box<dy
     let consumer = client
         .group_consumer("ledger-writers")
         .subscribe(TOPIC, MessageFilter::All)
-        // One offset stands for all earlier messages only if none overtakes another.
+        // A stored offset only covers all earlier messages if they are processed in order.
         .ordered()
-        // With the default, a new group would first store the ends of the queues at the broker, and warn of skipped messages.
+        // With the default start, a new group would first commit the queues' end offsets, and warn about
+        // skipped messages.
         .start(QueuePosition::Earliest)
         .choose_start(move |queue| {
             offsets.clone().call(move |connection| {
@@ -50,13 +52,14 @@ fn spawn_writer(client: &Client, database: Database) -> Result<RunHandle, Box<dy
     }))
 }
 
-/// Stores the rows and the offset together, or neither. A batch of an ordered member has consecutive messages of one queue.
+/// Stores the rows and the offset atomically. An ordered consumer's batch contains consecutive messages from
+/// one queue.
 fn insert(connection: &mut Connection, batch: &[ReceivedMessage]) -> rusqlite::Result<()> {
     let queue = batch[0].queue();
-    // The lock comes before the read. With a database server, use `SELECT … FOR UPDATE`.
+    // Take the write lock before reading the offset. With a database server, use `SELECT … FOR UPDATE`.
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let next = next_offset(&transaction, queue)?.unwrap_or(0);
-    // Another writer has gone on if this process was frozen.
+    // If this process was frozen, another writer may already have stored some of these messages.
     let (stored, new) = batch.split_at(batch.partition_point(|message| message.queue_offset() < next));
     if !stored.is_empty() {
         eprintln!("{queue}: {} messages before offset {next} are stored already", stored.len());
@@ -92,7 +95,8 @@ impl Database {
         Ok(Self(Arc::new(Mutex::new(connection))))
     }
 
-    /// SQLite blocks its thread, which would delay the renewal of the member's locks.
+    /// Runs `work` on a blocking thread. Blocking the runtime would delay the renewal of the consumer's queue
+    /// locks.
     async fn call<T: Send + 'static>(
         self,
         work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,

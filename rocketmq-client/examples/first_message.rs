@@ -6,7 +6,7 @@ use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosit
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // The broker of this example runs in its own process. For a cluster, only the address of the name server changes.
+    // This example runs an in-process broker. To use a real cluster, only change the name server address.
     let broker = EmbeddedBroker::start().await?;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
 
@@ -15,7 +15,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let receipt = producer.send(Message::new("orders", "two apples").with_tag("fruit")).await?;
     println!("{} is stored in {}", receipt.message_id(), receipt.queue());
 
-    // A new group begins with the first message that is still stored.
+    // Start a new group at the oldest stored message.
     let consumer = client
         .group_consumer("billing")
         .subscribe("orders", MessageFilter::All)

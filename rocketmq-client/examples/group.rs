@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().topic("orders", 4).topic("refunds", 2).start().await?;
-    // Each member has a client of its own, as it would in a process of its own.
+    // Each member gets its own client, as if it ran in a separate process.
     let client = || Client::builder().namesrv(broker.namesrv().as_str()).build();
     let (log, mut lines) = mpsc::unbounded_channel();
     let members = [join(&client()?, "first", log.clone()).await?, join(&client()?, "second", log).await?];
@@ -36,7 +36,7 @@ async fn join(
         .subscribe("orders", MessageFilter::All)
         .subscribe("refunds", MessageFilter::All)
         .start(QueuePosition::Earliest)
-        // The messages of one customer run in order, and those of different customers concurrently.
+        // Each customer's messages are processed in order. Different customers are processed concurrently.
         .ordered_by_key()
         .on_assigned(move |queues| println!("{name} takes {} queues", queues.len()))
         .build()?;

@@ -1,4 +1,4 @@
-//! Finds out whether a message is stored after its send has ended without a response.
+//! Finds out whether a message was stored after its send timed out.
 
 use std::{error::Error, time::Duration};
 
@@ -21,10 +21,11 @@ async fn send(producer: &Producer) -> Result<SendError, Box<dyn Error>> {
 async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().topic("payments", 1).start().await?;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
-    // A payment must not be sent twice, so the producer does not repeat a send with an unknown outcome.
+    // A payment must not be sent twice, so the producer does not retry a send with an unknown outcome.
     let producer = client.producer("bank").duplicates(Duplicates::Forbid).build()?;
 
-    // Sends have the request code 310. The first response comes after four seconds: it is too late for the send, which has three, but not lost.
+    // Request code 310 is a send. The first response is delayed by 4 s, so it arrives after the send's 3 s
+    // timeout.
     broker.set_faults(FaultSite::EveryBroker, ["code=310,delay=4000".parse()?])?;
     let error = send(&producer).await?;
     match error.late_outcome(Duration::from_secs(10)).await {
@@ -34,12 +35,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         outcome => return Err(format!("{outcome:?}").into()),
     }
 
-    // The second response never comes. So the broker is asked whether it has the message.
+    // The second response never arrives, so ask the broker whether it stored the message.
     broker.set_faults(FaultSite::EveryBroker, ["code=310,never".parse()?])?;
     let error = send(&producer).await?;
     match producer.resolve_unknown(&error, Duration::from_secs(10)).await? {
         Resolution::Stored(copy) => println!("stored in {}, says the broker", copy.location().queue()),
-        // It may still come. An application would ask again later, or have somebody look at it.
+        // The broker may still store the message. A real application would check again later, or alert an
+        // operator.
         resolution => return Err(format!("{resolution:?}").into()),
     }
     assert_eq!(broker.stored_count("payments"), 2);

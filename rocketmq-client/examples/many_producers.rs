@@ -10,11 +10,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 4).topic("invoices", 4).start().await?;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
 
-    // A producer for each kind of work, with settings of its own.
+    // Use one producer for each kind of work, each with its own settings.
     let orders = client.producer("orders").build()?;
     let invoices = client.producer("invoices").timeout(Duration::from_secs(10)).build()?;
 
-    // A handle is cheap to clone. Each task has one, and none waits for the others.
+    // Producers are cheap to clone. Each task gets a clone, and their sends run concurrently.
     let mut tasks = JoinSet::new();
     for number in 0..100 {
         let (orders, invoices) = (orders.clone(), invoices.clone());

@@ -1,4 +1,4 @@
-//! Sends the events of several customers, and receives those of each customer in their order.
+//! Sends events for several customers, and receives each customer's events in order.
 
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
@@ -12,13 +12,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer = client.producer("shop").build()?;
     for event in ["ordered", "paid", "shipped"] {
         for customer in ["ada", "bob", "eve"] {
-            // Messages with the same key are in one queue. The next one is sent when the previous one is stored.
+            // Messages with the same key go to the same queue. Awaiting each send keeps them in order.
             let event = Message::new("events", event).with_tag(customer).with_sharding_key(customer)?;
             producer.send(event).await?;
         }
     }
 
-    // All consumers of the group need `ordered`. A message is delivered when the one before it in its queue was acked.
+    // Every consumer in the group must set `ordered`. A message is only delivered after the previous one in
+    // its queue is acked.
     let consumer = client
         .group_consumer("history")
         .subscribe("events", MessageFilter::All)

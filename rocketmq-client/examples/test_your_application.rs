@@ -1,7 +1,7 @@
 //! Tests an application with the embedded broker: what it sends, and what it does when brokers fail.
 //!
-//! In an application, the two functions below `main` are tests with the attribute `#[tokio::test]`. They run in parallel, since each
-//! has a broker of its own on free ports.
+//! In a real application, the two test functions below would be marked `#[tokio::test]`. They can run in
+//! parallel, since each starts its own broker on free ports.
 
 use std::error::Error;
 
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A broker with the topic of the application, and the application.
+/// Starts a broker with the application's topic, and connects the application to it.
 async fn start() -> Result<(EmbeddedBroker, Shop), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await?;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
@@ -53,8 +53,8 @@ async fn an_order_is_sent_with_its_tag() -> Result<(), Box<dyn Error>> {
 
 async fn an_order_survives_one_busy_broker_and_is_kept_if_both_are_busy() -> Result<(), Box<dyn Error>> {
     let (broker, mut shop) = start().await?;
-    // A fault in the script of a server: requests with code 310, which are sends, are answered with status 2. `rmq broker --help` lists
-    // the other faults.
+    // Inject a fault: sends (request code 310) get status 2 (busy). `rmq broker --help` lists the other
+    // faults.
     let busy = || "code=310,answer=2:busy".parse();
     broker.set_faults(FaultSite::Broker(0), [busy()?])?;
     for order in ["apples", "pears", "plums"] {

@@ -1,4 +1,5 @@
-//! A handler behind the rate limit and the timeout of `tower`. Its choice of a dead letter passes both layers.
+//! Wraps a handler in `tower`'s rate limit and timeout layers. The handler's decision to dead-letter a
+//! message survives both layers.
 
 use std::{error::Error, num::NonZeroUsize, time::Duration};
 
@@ -20,8 +21,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         producer.send(Message::new("orders", body)).await?;
     }
 
-    // The buffer lets all handlers share one rate limit. An error of a layer, such as a timeout, is a retry.
-    // A wait in a layer counts against the handler's timeouts. To limit one consumer alone, its `max_rate` is the better choice.
+    // The buffer lets all handlers share one rate limit. A layer's error, such as a timeout, causes a retry.
+    // Time spent waiting in a layer counts against the handler's timeouts. To rate-limit a single consumer,
+    // prefer its `max_rate` setting.
     let service = ServiceBuilder::new()
         .buffer(16)
         .rate_limit(100, Duration::from_secs(1))

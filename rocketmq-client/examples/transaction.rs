@@ -15,7 +15,7 @@ use rocketmq_client::{
 /// The orders that are stored. All processes of the producer group need the same database.
 type Database = Arc<Mutex<BTreeSet<String>>>;
 
-/// What the broker is told if it asks about a transaction: whether the order is in the database.
+/// Answers a broker's transaction check by looking for the order in the database.
 fn state(database: &Database, message: &ReceivedMessage) -> TransactionState {
     let is_stored = message.keys().any(|key| database.lock().is_ok_and(|orders| orders.contains(key)));
     let is_old = message.born_at().elapsed().is_ok_and(|age| age > MAX_TRANSACTION_TIME);
@@ -27,10 +27,11 @@ fn state(database: &Database, message: &ReceivedMessage) -> TransactionState {
     }
 }
 
-/// Longer than any write to the database, and shorter than the seven minutes for which a broker asks.
+/// Longer than any write to the database, and shorter than the seven minutes for which a broker keeps
+/// checking.
 const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(120);
 
-/// The billed orders by message id. A service makes the id a unique column of the table that it writes.
+/// The billed orders by message id. A real service would put a unique constraint on the id column.
 pub(crate) type Bills = BTreeMap<String, Vec<u8>>;
 
 /// Bills an order once. A transaction that is open during a check can be delivered twice, with the same id.
@@ -52,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         async move { state }
     });
     let producer = producer.build()?;
-    // From now on, brokers can ask about the transactions that other processes have left.
+    // From now on, brokers can ask this producer about transactions that other processes left undecided.
     producer.start().await?;
 
     for order in ["order-1", "order-2", "order-3"] {
@@ -63,9 +64,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 database.lock().expect("no thread panics").insert(order.into());
                 transaction.commit().await?;
             }
-            // The order cannot be stored.
+            // Simulate a failed database write.
             "order-2" => transaction.rollback().await?,
-            // The process ends before it can commit. The broker asks the checker after a while.
+            // Simulate a crash before the commit. The broker later asks the transaction checker.
             _ => {
                 database.lock().expect("no thread panics").insert(order.into());
                 drop(transaction);

@@ -2,24 +2,22 @@
 //!
 //! Each file uses only files below it:
 //!
-//! | file | purpose |
-//! |---|---|
-//! | `builder` | settings, and the start of the servers |
-//! | `outages` | stopping and freezing single servers |
-//! | `consumption` | the wait until a group has consumed a topic |
-//! | `broker` | the other public methods of a running broker |
-//! | `server` | one listening server: start, stop, freeze |
-//! | `handlers` | the handler of each operation, by request code |
-//! | `handlers/…` | one file per subject, with one function per operation |
-//! | `redelivery` | the task that delivers messages again that were not acked |
-//! | `schedule` | the task that delivers delayed messages |
-//! | `state`, `state/…` | topics, messages, offsets, deliveries, clients and locks |
-//! | `access`, `faults`, `error`, `refusal` | access control, fault scripts, errors |
-//! | `known_client`, `stored_message` | values for the application |
-//! | `unix_time` | the clock |
+//! - `builder`: settings, and starting the servers
+//! - `outages`: stopping and freezing individual servers
+//! - `consumption`: waiting until a group has consumed a topic
+//! - `broker`: the other public methods of a running broker
+//! - `server`: one listening server
+//! - `handlers`: dispatch by request code
+//! - `handlers/…`: one file per subject, with one function per operation
+//! - `redelivery`: the task that redelivers unacknowledged messages
+//! - `schedule`: the task that delivers delayed messages
+//! - `state`, `state/…`: topics, messages, offsets, deliveries, clients and locks
+//! - `access`, `faults`, `error`, `refusal`: access control, fault scripts and errors
+//! - `known_client`, `stored_message`: values returned to the application
+//! - `unix_time`: the clock
 //!
-//! A new operation is a function in the file of its subject, a line in `handlers`, and an entry in the documentation of
-//! [`EmbeddedBroker`].
+//! To support a new operation, add a function in its subject's file, a line in `handlers`, and an entry in
+//! the documentation of [`EmbeddedBroker`].
 
 mod access;
 mod broker;

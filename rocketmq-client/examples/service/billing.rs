@@ -1,4 +1,4 @@
-//! The handler of the service, and the state that its calls share.
+//! The service's message handler and its shared state.
 
 use std::{
     collections::HashMap,
@@ -20,7 +20,7 @@ struct Order {
     quantity: u32,
 }
 
-/// An order can be delivered twice, so the readers of invoices recognise a duplicate by `order`.
+/// An order can be delivered twice, so consumers of invoices must deduplicate them by `order`.
 #[derive(Serialize)]
 struct Invoice {
     order: u64,
@@ -28,7 +28,7 @@ struct Invoice {
 }
 
 pub(crate) struct Billing {
-    /// In cents, by item.
+    /// Each item's price in cents.
     prices: HashMap<String, u32>,
     producer: Producer,
     invoices: AtomicU64,
@@ -40,11 +40,11 @@ impl Billing {
     }
 
     pub(crate) async fn handle(self: Arc<Self>, message: ReceivedMessage) -> Result<(), HandlerError> {
-        // No later attempt could read it.
+        // A retry cannot fix a malformed order, so send it to the dead-letter queue.
         let order: Order = serde_json::from_slice(message.body())
             .context("invalid order")
             .map_err(HandlerError::dead_letter)?;
-        // The next deployment may know the item.
+        // Retry much later: the next deployment may know the item.
         let Some(&price) = self.prices.get(&order.item) else {
             return Err(HandlerError::retry_after(Duration::from_secs(3_600), "the item has no price"));
         };

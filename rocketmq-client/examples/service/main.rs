@@ -1,6 +1,7 @@
-//! A whole service: it receives orders and sends an invoice for each, until SIGTERM or Ctrl-C.
+//! A complete service: it receives orders and sends an invoice for each, until SIGTERM or Ctrl-C.
 //!
-//! Its argument is the path of a configuration file such as `service.json` in this folder. `tests.rs` has its tests.
+//! Its argument is the path of a configuration file such as `service.json` in this folder. Its tests are in
+//! `tests.rs`.
 
 mod billing;
 
@@ -24,7 +25,7 @@ use self::billing::Billing;
 #[serde(deny_unknown_fields)]
 struct Config {
     concurrency: NonZeroUsize,
-    /// Exists while the service is ready.
+    /// A file that exists while the service is ready, for a readiness probe.
     ready_file: PathBuf,
     prices: HashMap<String, u32>,
     client: ClientConfig,
@@ -38,7 +39,7 @@ async fn main() -> Result<()> {
     let terminated = termination().context("cannot listen for signals")?;
     let path = env::args().nth(1).context("usage: service <configuration file>")?;
     let config = read_config(&path).with_context(|| format!("cannot read {path}"))?;
-    // A process that was killed has left its file.
+    // Remove the file that a killed process may have left behind.
     set_ready(&config.ready_file, false)?;
 
     let client = Client::builder().config(&config.client).build()?;
@@ -68,7 +69,7 @@ fn read_config(path: &str) -> Result<Config> {
     Ok(serde_json::from_str(fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?)
 }
 
-/// Keeps `file` in existence while the consumer has started and can ask at least one broker.
+/// Makes `file` exist whenever the consumer has started and can reach at least one broker.
 async fn report_readiness(consumer: &GroupConsumer, file: &Path) -> Result<Infallible> {
     while let Err(error) = consumer.start().await {
         if error.is_permanent() {
@@ -91,7 +92,7 @@ fn set_ready(file: &Path, is_ready: bool) -> Result<()> {
     changed.with_context(|| format!("cannot update {}", file.display()))
 }
 
-/// Listens from the call on, so that a signal during the start is not missed.
+/// Installs the signal handlers immediately, so that a signal during startup is not missed.
 #[cfg(unix)]
 fn termination() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};

@@ -1,4 +1,4 @@
-//! The tests of the service: its handler alone, and its process with an embedded broker.
+//! Tests for the service: the handler in isolation, and the whole process against an embedded broker.
 
 #[path = "billing.rs"]
 mod billing;

@@ -83,17 +83,21 @@ impl Admin {
         if failures.is_empty() { Ok(created) } else { Err(AdminError::Incomplete { created, failures }) }
     }
 
-    /// Changes the settings of `topic` that `change` has, and keeps all others. Returns the earlier and the new ones of each broker.
+    /// Applies the settings present in `change` to `topic`, and keeps the rest. Returns each broker's old and
+    /// new settings.
     ///
-    /// [`BrokerSelection::All`] stands for the brokers that have the topic. A broker that is selected by its name or cluster gets the topic
-    /// if it lacks it, with 4 queues for reading and writing unless `change` says otherwise.
+    /// [`BrokerSelection::All`] selects the brokers on which the topic exists. A broker selected by name or
+    /// cluster creates the topic if it is missing, with 4 queues for reading and writing unless `change` says
+    /// otherwise.
     ///
-    /// A change by someone else between this call's read and its write is lost. A name server can miss a change if the broker changes
-    /// another topic at the same moment, so check [`route`](Self::route) afterwards.
+    /// The update is not atomic: a concurrent change between its read and its write is lost. A name server
+    /// can miss a change if the broker changes another topic at the same moment, so check
+    /// [`route`](Self::route) afterwards.
     ///
     /// # Errors
     ///
-    /// As for [`route`](Self::route), or a selected broker has no master. No broker was asked.
+    /// As for [`route`](Self::route). Also fails if a selected broker has no master. No broker is contacted
+    /// in these cases.
     ///
     /// # Cancel safety
     ///
@@ -138,7 +142,7 @@ impl Admin {
     }
 }
 
-/// The names of topics have the namespace.
+/// The topic names passed to these methods include the namespace.
 impl BrokerCaller {
     /// `None` if the broker does not have the topic.
     pub(super) async fn topic_config(&self, topic: &str) -> Result<Option<TopicConfigBody>, AdminError> {
@@ -185,7 +189,7 @@ impl BrokerCaller {
         }
         let mut after = TopicSettings::of(&config);
         after.message_type = message_type.or(after.message_type);
-        // Before the change, because a broker lists only the queues that the topic has.
+        // Count before the change, because the broker no longer lists removed queues afterwards.
         let unreadable =
             self.count_closed(topic, before.map_or(0, TopicSettings::readable_queues), after).await;
         self.write_topic(&config, message_type).await?;

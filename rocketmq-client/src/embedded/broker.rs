@@ -22,51 +22,61 @@ use super::{
 };
 use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 
-/// A name server and one or more brokers, in memory, for demos and for tests of applications.
+/// An in-memory name server with one or more brokers, for demos and application tests.
 ///
-/// Clients of any language connect to [`namesrv`](Self::namesrv). The servers listen on 127.0.0.1 and speak the
-/// protocol of the real ones:
+/// Requires the `embedded-broker` feature.
 ///
-/// | subject | requests | served by |
-/// |---|---|---|
-/// | routes | of a topic (105), all brokers (106), all topics (206), to delete one (216) | the name server |
-/// | sending | one message or a batch (10, 310, 320), recall of a delayed one (370) | each broker |
-/// | requests | reply (324, 325); the broker passes it on to the requester (326) | each broker |
-/// | transactions | end (37); the broker asks about undecided ones (39) | each broker |
-/// | reading | pull (11, 361), check of a filter (46), by key (12), by the broker's id (33) | each broker, from its own messages |
-/// | receiving | POP (200050), ack (200051, 200151), invisible time (200053), send back (36) | each broker, from its own messages |
-/// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15), to reset (222) | each broker |
-/// | topics | create (17), delete (215), settings (351), offsets of all queues (202) | each broker |
-/// | groups | settings (200), of which only `consumeEnable` has an effect; delete (207), list (201), members (203), assignment (400), which has no queues; offsets (208), lag in time (303) | each broker |
-/// | status | the version, which is `embedded` (28) | each broker |
-/// | clients | heartbeat (34), unregister (35), those of a consumer group (38) and of a producer group (204), lock queues (41, 42) | each broker |
+/// Clients in any language can connect to [`namesrv`](Self::namesrv). The servers listen on 127.0.0.1 and
+/// speak the real protocol. They support the following requests, listed with their codes. The name server
+/// handles the route requests, and each broker handles the rest from its own data.
 ///
-/// The response to any other request has code 3 and a remark with the request's code. These requests are enough for the
-/// producer, the push and pull consumers and the administrative client of Apache's Java library, unless they send others.
+/// - **Routes:** look up a topic (105), list brokers (106), list topics (206), delete a route (216).
+/// - **Sending:** send a message or a batch (10, 310, 320), recall a delayed message (370).
+/// - **Request-reply:** send a reply (324, 325), which the broker forwards to the requester (326).
+/// - **Transactions:** commit or roll back (37). The broker checks undecided transactions (39).
+/// - **Reading:** pull (11, 361), validate a filter (46), query by key (12) or by broker-assigned id (33).
+/// - **Receiving:** POP (200050), ack (200051, 200151), change the invisible time (200053), send back (36).
+/// - **Offsets:** search by time (29), latest (30), earliest (31), earliest store time (32), committed (14),
+///   commit (15), reset (222).
+/// - **Topics:** create (17), delete (215), read the settings (351), read all queues' offsets (202).
+/// - **Groups:** create or update (200; only `consumeEnable` has an effect), delete (207), list (201),
+///   members (203), assignment (400; always empty), offsets (208), lag time (303).
+/// - **Status:** runtime info (28), which reports the version `embedded`.
+/// - **Clients:** heartbeat (34), unregister (35), list a consumer group (38) or a producer group (204), lock
+///   and unlock queues (41, 42).
 ///
-/// A pull or POP that allows it is held until a message arrives that passes its filter. Filters are by tag.
+/// Any other request gets status 3, with a remark that names the request code. Apache's Java producer, push
+/// and pull consumers and admin client work as long as they stay within these requests.
 ///
-/// A member of a consumer group is a connection with a heartbeat. Members are notified (40) when one joins or leaves and when the topics of the
-/// group change, unless they broadcast. The first heartbeat creates `%RETRY%<group>`, where a copy or a send-back (36) arrives after the
-/// [delay of its level](crate::EmbeddedBrokerBuilder::delay_levels). A queue lock lasts 60 s from its last renewal, or until its broker stops.
+/// Pull and POP requests support long polling: they are held until a matching message arrives. Only tag
+/// filters are supported.
 ///
-/// A reset of offsets is told to the next pull or POP of each queue, also to a held one, and commits are ignored until then. Requests of operators
-/// are not passed on to members, so their owners and resets cannot be checked.
+/// A connection joins a consumer group by sending a heartbeat. Members are notified (40) when a member joins
+/// or leaves, or the group's topics change, unless they broadcast. The first heartbeat creates
+/// `%RETRY%<group>`, where a failed message that is copied or sent back (36) arrives after the [delay of its
+/// level](crate::EmbeddedBrokerBuilder::delay_levels). A queue lock lasts 60 s from its last renewal, or
+/// until its broker stops.
 ///
-/// A message that a group has received by POP and not acked in its invisible time is copied to the topic `%RETRY%<group>_<topic>`, from
-/// which the group receives it again, any number of times. Dead letters are stored in `%DLQ%<group>`, whether a consumer sends
-/// a copy or sends them back (36).
+/// An offset reset is reported to each queue's next pull or POP, including one that is being held. Commits
+/// are ignored until then. Admin requests are not forwarded to members, so queue owners cannot be listed and
+/// resets cannot be verified.
 ///
-/// Delayed messages are delivered when they are due. The message of a transaction is delivered when it is committed. Signatures are checked only if there are [credentials]. All memory is bounded; see [`max_retained_bytes`].
-/// [`stored`](Self::stored) returns the messages without a request, and
+/// A POP message that is not acked within its invisible time is copied to `%RETRY%<group>_<topic>` and
+/// redelivered from there, without a limit on attempts. Dead letters are stored in `%DLQ%<group>`, whether
+/// the consumer sends a copy or a send-back request (36).
+///
+/// Delayed messages are delivered when they are due. A transactional message is delivered when it is
+/// committed. Signatures are checked only if [credentials] are set. All memory is bounded; see
+/// [`max_retained_bytes`]. [`stored`](Self::stored) returns the messages without a request, and
 /// [`wait_for_consumed`](Self::wait_for_consumed) waits until a group has processed them.
 ///
-/// Each of the servers can have [faults](Self::set_faults), and can be [stopped](Self::stop) or [frozen](Self::freeze).
+/// Each server can be given [faults](Self::set_faults), and can be [stopped](Self::stop) or
+/// [frozen](Self::freeze).
 ///
-/// Masters can have [replicas](crate::EmbeddedBrokerBuilder::replicas), which serve the requests that read messages and offsets, at once with
-/// every message of their master.
+/// Masters can have [replicas](crate::EmbeddedBrokerBuilder::replicas), which serve message and offset reads
+/// with no replication lag.
 ///
-/// The servers run in tasks of the Tokio runtime that started them, until the broker is closed or dropped.
+/// The servers run as tasks on the Tokio runtime that started them, until the broker is closed or dropped.
 ///
 /// [`max_retained_bytes`]: crate::EmbeddedBrokerBuilder::max_retained_bytes
 /// [credentials]: crate::EmbeddedBrokerBuilder::credentials
@@ -99,7 +109,7 @@ pub struct EmbeddedBroker {
     /// The masters by index, then the replicas, then the name server.
     pub(super) servers: Vec<EmbeddedServer>,
     pub(super) state: Arc<ClusterState>,
-    /// The task that delivers messages again.
+    /// The task that redelivers unacknowledged messages.
     pub(super) redelivery: AbortOnDropHandle<()>,
     /// The task that delivers delayed messages.
     pub(super) schedule: AbortOnDropHandle<()>,
@@ -108,7 +118,7 @@ pub struct EmbeddedBroker {
 }
 
 impl EmbeddedBroker {
-    /// Selects the requests for one queue, in faults: `queue=N`.
+    /// A selector that limits a fault to the requests for one queue, written `queue=N`.
     ///
     /// # Examples
     ///
@@ -123,7 +133,7 @@ impl EmbeddedBroker {
     /// ```
     pub const QUEUE: FieldSelector = FieldSelector {
         name: "queue",
-        // The second name is that of sends with short field names.
+        // Sends with compact headers call the field `e`.
         fields: &["queueId", "e"],
     };
 
@@ -138,12 +148,12 @@ impl EmbeddedBroker {
         self.names.iter().zip(&self.servers).map(|(name, server)| (name.as_ref(), &server.peer))
     }
 
-    /// Creates `topic` with `queues` queues at each broker, or changes the number of its queues. Its messages stay. The
-    /// name server has the route at once.
+    /// Creates `topic` with `queues` queues on each broker. If the topic exists, changes its queue count and
+    /// keeps its messages. The route is available immediately.
     ///
     /// # Errors
     ///
-    /// The name or the count breaks a rule, or there are 10,000 topics.
+    /// Fails if the name or the queue count is invalid, or the limit of 10,000 topics is reached.
     pub fn create_topic(&self, topic: &str, queues: u32) -> Result<(), TopicError> {
         let name = TopicName::new(topic)?;
         let config = TopicConfig::with_queues(i32::try_from(queues).unwrap_or(i32::MAX));
@@ -153,8 +163,8 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// The messages of `topic` in all queues of all brokers, in the order of arrival; none for an unknown topic. Bodies
-    /// are shared, not copied.
+    /// Returns the messages of `topic` in all queues of all brokers, in arrival order. The list is empty for
+    /// an unknown topic. Bodies are shared, not copied.
     #[must_use]
     pub fn stored(&self, topic: &str) -> Vec<StoredMessage> {
         let shared = Arc::from(topic);
@@ -165,7 +175,7 @@ impl EmbeddedBroker {
     ///
     /// # Errors
     ///
-    /// [`EmbeddedBrokerError::NotStored`] if it has fewer after `timeout`.
+    /// Returns [`EmbeddedBrokerError::NotStored`] if the topic still has fewer messages after `timeout`.
     ///
     /// # Cancel safety
     ///
@@ -191,12 +201,12 @@ impl EmbeddedBroker {
         self.state.store.message_count(topic)
     }
 
-    /// Sets the faults of the servers at `site`, in place of those they had; an empty list removes them. Faults of
-    /// connections affect only new connections.
+    /// Replaces the faults injected into the servers at `site`. An empty list removes them. Connection faults
+    /// only affect new connections.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist. Nothing has changed then.
+    /// Fails without changing anything if the broker or replica does not exist.
     ///
     /// # Examples
     ///
@@ -227,11 +237,11 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// How many times a fault has struck at `site` since the start.
+    /// Returns how many times faults have been triggered at `site` since the broker started.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist.
+    /// Fails if the broker or replica does not exist.
     pub fn faults_struck(&self, site: FaultSite) -> Result<u64, EmbeddedBrokerError> {
         Ok(self.at(site)?.map(|server| server.script.struck()).sum())
     }
@@ -245,8 +255,8 @@ impl EmbeddedBroker {
         Ok(self.servers.iter().filter(move |server| site.includes(server.role())))
     }
 
-    /// The clients that the brokers know from heartbeats, in the order of broker, address and id. A client is removed
-    /// when it unregisters its last group, and when its connection ends.
+    /// The clients that the brokers know from heartbeats, sorted by broker, address and id. A client is
+    /// removed when it unregisters its last group, or when its connection closes.
     #[must_use]
     pub fn clients(&self) -> Vec<KnownClient> {
         self.state.clients.list(|broker, remote, client_id, groups| KnownClient {
@@ -258,11 +268,12 @@ impl EmbeddedBroker {
         })
     }
 
-    /// Stops listening, closes every connection and waits for the end of both. The stored messages are lost.
+    /// Stops listening, closes every connection and waits for the servers to stop. The stored messages are
+    /// lost.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future ends the broker too, without the wait.
+    /// Dropping the future also stops the broker, but does not wait for it.
     pub async fn close(self) {
         self.state.closing.cancel();
         self.redelivery.abort();

@@ -1,4 +1,4 @@
-//! The settings of an embedded broker, and its start.
+//! Configuring and starting an embedded broker.
 
 use std::{
     fmt,
@@ -46,20 +46,20 @@ impl EmbeddedBroker {
     ///
     /// # Errors
     ///
-    /// A port cannot be listened on.
+    /// Fails if a port cannot be bound.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future ends the servers that have been started.
+    /// Dropping the future stops the servers that have been started.
     ///
     /// # Panics
     ///
-    /// Outside a Tokio runtime.
+    /// Panics if called outside a Tokio runtime.
     pub async fn start() -> Result<Self, EmbeddedBrokerError> {
         Self::builder().start().await
     }
 
-    /// A builder with the default settings.
+    /// Returns a builder with the default settings.
     pub fn builder() -> EmbeddedBrokerBuilder {
         EmbeddedBrokerBuilder {
             port: 0,
@@ -78,7 +78,9 @@ impl EmbeddedBroker {
     }
 }
 
-/// Settings of an [`EmbeddedBroker`].
+/// A builder for an [`EmbeddedBroker`].
+///
+/// Requires the `embedded-broker` feature.
 ///
 /// # Examples
 ///
@@ -113,92 +115,100 @@ pub struct EmbeddedBrokerBuilder {
 }
 
 impl EmbeddedBrokerBuilder {
-    /// The port of the name server on 127.0.0.1. Default 0, which takes a free one. The brokers always take free ports.
+    /// Sets the name server's port on 127.0.0.1. The default, 0, picks a free port. Brokers always use free
+    /// ports.
     pub const fn port(mut self, port: u16) -> Self {
         self.port = port;
         self
     }
 
-    /// The number of brokers. All are masters, with the names `broker-0`, `broker-1` and so on. Default 1, at most 64.
+    /// Sets the number of brokers. All are masters, named `broker-0`, `broker-1` and so on. Default 1, at
+    /// most 64.
     pub const fn brokers(mut self, brokers: usize) -> Self {
         self.brokers = brokers;
         self
     }
 
-    /// The number of replicas of each broker, with the ids from 1 on. Default 0, at most 8.
+    /// Sets the number of replicas per broker. Their ids start at 1. Default 0, at most 8.
     pub const fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = replicas;
         self
     }
 
-    /// Creates `topic` at the start, with `queues` queues at each broker. Each call adds a topic.
+    /// Creates `topic` at startup, with `queues` queues at each broker. Each call adds a topic.
     pub fn topic(mut self, topic: impl Into<String>, queues: u32) -> Self {
         self.topics.push((topic.into(), queues));
         self
     }
 
-    /// Whether a send to an unknown topic creates it. Default [`AutoCreateTopics::On`].
+    /// Sets whether a send to an unknown topic creates it. Default [`AutoCreateTopics::On`].
     pub const fn auto_create_topics(mut self, auto_create: AutoCreateTopics) -> Self {
         self.auto_create = auto_create;
         self
     }
 
-    /// Begins a new group with [`StartPosition::Latest`](crate::StartPosition::Latest) after the last message of each queue, as at real brokers
-    /// once the first one is deleted or no longer in memory. By default it begins at the first message, as in a new topic of a real broker.
-    /// The same applies to a [`GroupConsumer`](crate::GroupConsumer).
+    /// Makes topics behave like old topics on a real broker, whose first message is deleted or no longer in
+    /// memory.
+    ///
+    /// A new group with [`StartPosition::Latest`](crate::StartPosition::Latest) then starts after each
+    /// queue's last message. By default it starts at the first message, as it does in a real broker's new
+    /// topic. The same applies to a [`GroupConsumer`](crate::GroupConsumer).
     pub const fn old_topics(mut self) -> Self {
         self.has_old_topics = true;
         self
     }
 
-    /// The delay of each [level](crate::Delay::Level), from level 1 on; the last one also stands for all higher levels. At least one delay, each
-    /// at most 3 days. Default: the 18 levels of real brokers, from 1 s to 2 h.
+    /// Sets the delay of each [level](crate::Delay::Level), starting at level 1. Higher levels use the last
+    /// delay. At least one delay is required, and each may be at most 3 days. Default: the 18 levels of real
+    /// brokers, from 1 s to 2 h.
     ///
-    /// The first retry of a [`GroupConsumer`](crate::GroupConsumer) has level 3 (10 s), and each further one the next level. With
-    /// `[Duration::ZERO]` they all come at once.
+    /// The first retry of a [`GroupConsumer`](crate::GroupConsumer) uses level 3 (10 s), and each further
+    /// retry uses the next level. With `[Duration::ZERO]`, all retries are immediate.
     pub fn delay_levels(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.delay_levels = delays.into_iter().collect();
         self
     }
 
-    /// The longest body that is stored; a longer one is refused with code 13. Default 4 MiB, as at real brokers; at
-    /// most 15 MiB.
+    /// Sets the maximum body size. Larger messages are rejected with code 13. Default 4 MiB, as at real
+    /// brokers; at most 15 MiB.
     pub const fn max_message_bytes(mut self, bytes: usize) -> Self {
         self.max_message_bytes = bytes;
         self
     }
 
-    /// The number of messages that are retained, over all brokers and topics. Default 1,000,000. No message is ever
-    /// removed: a full broker refuses further messages with code 14, as a real one does whose disk is full.
+    /// Sets the maximum number of stored messages, across all brokers and topics. Default 1,000,000. Messages
+    /// are never removed: a full broker rejects new ones with code 14, like a real broker with a full disk.
     pub const fn max_retained_messages(mut self, messages: usize) -> Self {
         self.limits.messages = messages;
         self
     }
 
-    /// The number of bytes that are retained, over all brokers and topics: bodies, properties, groups, and 256 bytes
-    /// for each message. Default 1 GiB. A full broker refuses further messages with code 14.
+    /// Sets the maximum number of stored bytes, across all brokers and topics. This counts bodies,
+    /// properties, group names, and 256 bytes per message. Default 1 GiB. A full broker refuses further
+    /// messages with code 14.
     pub const fn max_retained_bytes(mut self, bytes: u64) -> Self {
         self.limits.bytes = bytes;
         self
     }
 
-    /// Makes the brokers refuse every request that is not signed with these keys, with code 16, as brokers with access
-    /// control do. The name server needs no signature. By default the brokers need none either.
-    /// There is one account, and it has all permissions.
+    /// Enables access control: brokers reject any request that is not signed with these keys, with code 16.
+    /// This single account has all permissions. The name server never requires a signature. Default: no
+    /// access control.
     pub fn credentials(mut self, access_key: impl Into<String>, secret_key: impl AsRef<str>) -> Self {
         self.access = Some(AccessControl::new(access_key.into(), secret_key.as_ref()));
         self
     }
 
-    /// How long a transaction is undecided before the broker asks a producer of the group, and the time between two such
-    /// questions. After 15 of them, the message is discarded. Default 1 s; real brokers ask after 6 s, and then every 30 s.
+    /// Sets how long the broker waits before it checks an undecided transaction with one of the group's
+    /// producers, and between further checks. After 15 checks, the message is discarded. Default 1 s. Real
+    /// brokers check after 6 s, and then every 30 s.
     pub const fn transaction_check_interval(mut self, interval: Duration) -> Self {
         self.transaction_check_interval = interval;
         self
     }
 
-    /// Adds a fault to the servers at `site`, from their start on. Each call adds a fault: the
-    /// [script](rocketmq_transport::fault::FaultScript) of a server has its faults in the order of the calls.
+    /// Injects a fault into the servers at `site` from startup. Each call appends a fault to the servers'
+    /// [scripts](rocketmq_transport::fault::FaultScript).
     pub fn fault(mut self, site: FaultSite, fault: Fault) -> Self {
         self.faults.push((site, fault));
         self
@@ -208,16 +218,16 @@ impl EmbeddedBrokerBuilder {
     ///
     /// # Errors
     ///
-    /// A setting is out of range, a topic's name or queue count breaks a rule, a fault names a broker that does not
-    /// exist, or a port cannot be listened on.
+    /// Fails if a setting is out of range, a topic's name or queue count is invalid, a fault names a broker
+    /// that does not exist, or a port cannot be bound.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future ends the servers that have been started.
+    /// Dropping the future stops the servers that have been started.
     ///
     /// # Panics
     ///
-    /// Outside a Tokio runtime.
+    /// Panics if called outside a Tokio runtime.
     pub async fn start(self) -> Result<EmbeddedBroker, EmbeddedBrokerError> {
         self.validate()?;
         let state = Arc::new(self.new_state()?);

@@ -1,4 +1,4 @@
-//! The wait until a consumer group has processed the messages of a topic.
+//! Waiting until a consumer group has processed the messages of a topic.
 //!
 //! A message is unfinished while it is in one of three places: past the group's offset in the topic, past
 //! its offset in a retry topic, or among the delayed messages for one of those topics.
@@ -22,20 +22,21 @@ use crate::{
 };
 
 impl EmbeddedBroker {
-    /// Waits until `topic` has a message, and `group` has finished all of its messages. A test can then check
-    /// what the handlers have done.
+    /// Waits until `topic` contains at least one message, and `group` has finished all of them. A test can
+    /// then check what the handlers have done.
     ///
     /// A message is finished when it was acked or became a dead letter, so the wait includes its retries. It
-    /// also includes delayed messages. It leaves out undecided transactions, and messages that the group's
+    /// also includes delayed messages. It ignores undecided transactions, and messages that the group's
     /// filter excludes or that lie before the group's start.
     ///
     /// The broker learns of most acks from commits, so the wait can take one `commit_interval` (1 s by
-    /// default) longer than the handlers. It cannot follow consumers that commit nothing at the broker, such
+    /// default) longer than the handlers. It cannot track consumers that commit nothing at the broker, such
     /// as those that broadcast. With a namespace, pass the full names, such as `shop%orders`.
     ///
     /// # Errors
     ///
-    /// [`EmbeddedBrokerError::NotConsumed`] after `timeout`. It says where an unfinished message is.
+    /// Returns [`EmbeddedBrokerError::NotConsumed`] after `timeout`. The error says where an unfinished
+    /// message is.
     ///
     /// # Cancel safety
     ///
@@ -120,9 +121,9 @@ struct Subscription<'a> {
     group: &'a str,
     topic: &'a str,
     filter: Filter,
-    /// Has the retries of all topics that the group pulls.
+    /// Holds the retries of all topics that the group pulls.
     retry_topic: String,
-    /// Has the retries of this topic if the group uses POP.
+    /// Holds the retries of this topic if the group uses POP.
     pop_retry_topic: String,
 }
 

@@ -6,7 +6,9 @@ use rocketmq_transport::{AclError, Excerpt};
 
 use crate::embedded::refusal::RequestRefusal;
 
-/// An embedded broker that could not be started, or could not do what a test has asked for.
+/// An error from starting or controlling an embedded broker.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedBrokerError {
@@ -18,7 +20,7 @@ pub enum EmbeddedBrokerError {
         /// The allowed range.
         reason: &'static str,
     },
-    /// No client could sign a request with the credentials.
+    /// The credentials are invalid, so no client could sign requests with them.
     #[error("the credentials cannot be used")]
     Credentials(#[from] AclError),
     /// A fault names a broker that does not exist.
@@ -39,7 +41,7 @@ pub enum EmbeddedBrokerError {
         /// The number of replicas.
         replicas: usize,
     },
-    /// A topic that the settings name was refused.
+    /// A topic configured on the builder could not be created.
     #[error("topic {:?} cannot be created", Excerpt::name(topic))]
     Topic {
         /// An [`Excerpt`] of its name.
@@ -47,7 +49,7 @@ pub enum EmbeddedBrokerError {
         /// The rule it breaks.
         source: TopicError,
     },
-    /// A port cannot be listened on, for example because it is in use.
+    /// A port cannot be bound, for example because it is in use.
     #[error("cannot listen on {address}")]
     Listen {
         /// The requested address.
@@ -60,11 +62,11 @@ pub enum EmbeddedBrokerError {
     NotStored {
         /// The name of the topic.
         topic: String,
-        /// The number of messages that was waited for.
+        /// The expected number of messages.
         expected: usize,
-        /// The number of messages that the topic has.
+        /// The number of messages actually stored.
         stored: usize,
-        /// How long the wait was.
+        /// The timeout that expired.
         timeout: Duration,
     },
     /// A group has not consumed the messages that a test waits for.
@@ -79,9 +81,9 @@ pub enum EmbeddedBrokerError {
         group: String,
         /// The name of the topic.
         topic: String,
-        /// What the wait was still for, as a text for people.
+        /// A human-readable description of what was still unfinished.
         reason: String,
-        /// How long the wait was.
+        /// The timeout that expired.
         timeout: Duration,
     },
 }
@@ -94,7 +96,9 @@ impl EmbeddedBrokerError {
     }
 }
 
-/// A topic that cannot be created; the text names the rule it breaks.
+/// An error from creating a topic on an embedded broker. The message names the violated rule.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TopicError(String);

@@ -1,28 +1,30 @@
-//! The servers that a fault or an outage is for.
+//! Selecting the servers that a fault or an outage affects.
 
 use crate::embedded::{error::EmbeddedBrokerError, state::ServerRole};
 
-/// Which servers of an [`EmbeddedBroker`](crate::EmbeddedBroker) a fault or an outage is for.
+/// Selects the servers of an [`EmbeddedBroker`](crate::EmbeddedBroker) that a fault or an outage affects.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultSite {
     /// The name server.
     NameServer,
-    /// Each master and each replica. Every one counts its own requests and connections.
+    /// All masters and replicas. Each server counts its requests and connections separately.
     EveryBroker,
-    /// One master, by its index: 0 is that of `broker-0`.
+    /// One master, by index: 0 selects `broker-0`.
     Broker(usize),
     /// One replica.
     Replica {
         /// The index of its master.
         broker: usize,
-        /// Its id, from 1.
+        /// The replica's id, starting at 1.
         id: usize,
     },
 }
 
 impl FaultSite {
-    /// Checks that the site exists in a cluster of so many brokers with so many replicas each.
+    /// Checks that the site exists in a cluster of `brokers` masters with `replicas` replicas each.
     pub(crate) const fn check(self, brokers: usize, replicas: usize) -> Result<(), EmbeddedBrokerError> {
         match self {
             Self::Broker(index) | Self::Replica { broker: index, .. } if index >= brokers => {

@@ -4,7 +4,10 @@ use std::{fmt, net::SocketAddr, sync::Arc};
 
 use rocketmq_transport::Excerpt;
 
-/// A client that a broker knows from its heartbeats, until it unregisters or its connection ends.
+/// A client that is registered with an embedded broker through heartbeats. It stays registered until it
+/// unregisters or its connection closes.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KnownClient {

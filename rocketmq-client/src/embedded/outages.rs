@@ -4,19 +4,19 @@ use crate::embedded::{
     broker::EmbeddedBroker, error::EmbeddedBrokerError, faults::FaultSite, server::EmbeddedServer,
 };
 
-/// Outages. They affect the servers at a [`FaultSite`], and the others continue.
+/// Simulated outages. They affect the servers at a [`FaultSite`], while the other servers keep running.
 impl EmbeddedBroker {
-    /// Stops the servers at `site` as if their processes were killed: requests in flight get no response, connections end, and
-    /// new ones are refused. Messages, offsets and topics stay; queue locks do not. A stopped broker is in no route. Without an effect on servers that are
-    /// stopped.
+    /// Stops the servers at `site` as if their processes were killed: requests in flight get no response,
+    /// connections close, and new ones are refused. Messages, offsets and topics survive; queue locks do not.
+    /// A stopped broker is removed from all routes. Has no effect on servers that are already stopped.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist.
+    /// Fails if the broker or replica does not exist.
     ///
     /// # Cancel safety
     ///
-    /// The servers that were reached stop even if the future is dropped.
+    /// If the future is dropped, servers that have begun to stop still do. The others keep running.
     ///
     /// # Examples
     ///
@@ -45,12 +45,12 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// Starts the servers at `site` again on their ports, after a [`stop`](Self::stop) of those that run. They are in all routes at once, and
-    /// have the faults that were set.
+    /// Restarts the servers at `site` on their previous ports. Running servers are [stopped](Self::stop)
+    /// first. The servers rejoin all routes immediately, and keep their faults.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist, or another process has taken its port.
+    /// Fails if the broker or replica does not exist, or another process has taken its port.
     ///
     /// # Cancel safety
     ///
@@ -62,12 +62,13 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// Freezes the servers at `site`: they accept connections and requests, and process none of them until [`thaw`](Self::thaw). Frozen
-    /// brokers stay in all routes, as they do for two minutes at a real name server. Without an effect on servers that are stopped.
+    /// Freezes the servers at `site`: they accept connections and requests, but process none of them until
+    /// [`thaw`](Self::thaw). Frozen brokers stay in all routes, as they do for two minutes at a real name
+    /// server. Has no effect on stopped servers.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist.
+    /// Fails if the broker or replica does not exist.
     ///
     /// # Examples
     ///
@@ -98,11 +99,11 @@ impl EmbeddedBroker {
         Ok(())
     }
 
-    /// Ends the effect of [`freeze`](Self::freeze). The servers process everything that they have received meanwhile.
+    /// Undoes [`freeze`](Self::freeze). The servers process everything that they have received meanwhile.
     ///
     /// # Errors
     ///
-    /// The broker or replica does not exist.
+    /// Fails if the broker or replica does not exist.
     pub fn thaw(&self, site: FaultSite) -> Result<(), EmbeddedBrokerError> {
         self.at(site)?.for_each(EmbeddedServer::thaw);
         Ok(())

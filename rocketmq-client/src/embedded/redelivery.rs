@@ -1,4 +1,5 @@
-//! Messages that were received and not acked in time. They are delivered again, any number of times: consumers move dead letters.
+//! Redelivery of POP messages that were not acked in time. There is no attempt limit, because dead-lettering
+//! is the consumer's job.
 
 use std::{sync::Arc, time::Duration};
 

@@ -97,7 +97,7 @@ pub(super) fn deliver(
     let ScheduledMessage { broker, topic, queue_id, create_topic, .. } = message;
     let mut kept = String::new();
     for (name, value) in properties::decode(&stored.content.properties) {
-        // A real broker does not apply a timer again when a consumer sends the message on.
+        // A real broker does not apply a timer again when a consumer forwards the message.
         if !TIMERS.contains(&name) {
             properties::push(&mut kept, name, [value]);
         }

@@ -41,12 +41,12 @@ impl EmbeddedServer {
         self.handler.handler.role
     }
 
-    /// Ends the server as if its process was killed. It leaves the routes at once.
+    /// Stops the server as if its process was killed. It leaves the routes at once.
     pub(super) async fn stop(&self) {
         self.end(&mut *self.listening.lock().await).await;
     }
 
-    /// Starts the server again on its port, after a stop if it runs.
+    /// Restarts the server on its port, stopping it first if it is running.
     pub(super) async fn restart(&self) -> Result<(), EmbeddedBrokerError> {
         let mut listening = self.listening.lock().await;
         self.end(&mut listening).await;
@@ -77,7 +77,8 @@ impl EmbeddedServer {
         self.handler.replace(Condition::Frozen, Condition::Running);
     }
 
-    /// Ends the server after the responses to the requests in flight. A frozen one does not respond any more.
+    /// Stops the server gracefully, after it has responded to in-flight requests. A frozen server stops
+    /// without responding.
     pub(super) async fn close(&self) {
         self.handler.replace(Condition::Frozen, Condition::Stopped);
         if let Some(server) = self.listening.lock().await.take() {

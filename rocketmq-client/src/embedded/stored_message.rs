@@ -9,29 +9,31 @@ use crate::message::queue::MessageQueue;
 
 /// A message that an [`EmbeddedBroker`](crate::EmbeddedBroker) has stored.
 ///
-/// Its `Debug` text has neither the body nor any property, keys and tag included.
+/// The `Debug` output omits the body and all properties, including the keys and the tag.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredMessage {
-    /// The queue that holds the message: topic, name of the broker, number.
+    /// The queue that holds the message.
     pub queue: MessageQueue,
     /// The message's offset in that queue, from 0.
     pub queue_offset: i64,
-    /// The id from the broker, as in the response to the send: the broker's address and the offset in its log, in
-    /// hexadecimal digits.
+    /// The broker-assigned id, as returned to the producer. It encodes the broker's address and the log
+    /// offset in hexadecimal.
     pub offset_message_id: String,
-    /// The id from the producer (`UNIQ_KEY`), the same for all copies of one send. The receipt of a send calls it the
+    /// The producer-assigned id (`UNIQ_KEY`), which all copies of one send share. A send receipt calls it the
     /// message id.
     pub unique_key: Option<String>,
     /// The keys for queries (`KEYS`).
     pub keys: Vec<String>,
     /// The tag for filters (`TAGS`).
     pub tag: Option<String>,
-    /// Every property as it was sent, those of the fields above included.
+    /// All properties as they were sent, including the unique key, the keys and the tag.
     pub properties: BTreeMap<String, String>,
     /// The body as it was sent, compressed or not.
     pub body: Bytes,
-    /// A number that the application chose.
+    /// The application-defined flag.
     pub flag: i32,
     /// The protocol's flags; bit 0 is set if the body is compressed.
     pub sys_flag: i32,
