@@ -1,4 +1,4 @@
-//! What all producers and consumers of a client share.
+//! The state that all of a client's producers and consumers share.
 
 pub(crate) mod health;
 pub(crate) mod inbound;
@@ -52,21 +52,23 @@ use crate::{
     },
 };
 
-/// What the consumers of a client share, because their requests share its connections.
+/// Flow-control state that a client's consumers share, because they share its connections.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerTraffic {
     pub(crate) copy_windows: BrokerWindows,
-    /// For changes of the invisible time, which is running out and so cannot wait for copies.
+    /// Separate windows for invisible-time changes, which are urgent and must not queue behind message
+    /// copies.
     pub(crate) change_windows: BrokerWindows,
     pub(crate) dropped: DroppedResponses,
 }
 
-/// The parts of a client that all its producers share. The drop of the last reference ends all tasks and connections.
+/// The state that a client's producers and consumers share. Dropping the last reference stops all tasks and
+/// closes the connections.
 #[derive(Debug)]
 pub(crate) struct ClientCore {
     pub(crate) transport: Transport,
-    /// The same transport with a second connection to each broker, for requests whose responses have messages. So receipts, locks and
-    /// heartbeats never wait behind a backlog.
+    /// The same transport with a second connection to each broker, for requests whose responses carry
+    /// messages. This keeps receipts, locks and heartbeats from waiting behind a backlog.
     pub(crate) bulk: Transport,
     pub(crate) config: TransportConfig,
     pub(crate) routes: Routes,
@@ -175,7 +177,8 @@ impl ClientCore {
         self.registration.subscriptions.remove(subscription);
     }
 
-    /// Starts the heartbeats and the regular lookups unless they are running. Each use of the client calls this.
+    /// Starts the heartbeats and the periodic route refresh unless they are running. Each use of the client
+    /// calls this.
     #[inline]
     pub(crate) fn ensure_running(&self) {
         let heartbeats = || Arc::clone(&self.registration).run(self.config.min_silence);
@@ -191,7 +194,7 @@ impl ClientCore {
             let shut_down = async {
                 let (consumers, handlers) = self.consumers.drain(bound);
                 let leave = async {
-                    // Handlers may send until they end.
+                    // Running handlers may still send, so wait for them before closing the producers.
                     until(deadline.at(), handlers).await;
                     let mut report = drain(&self.registration.members.close(), deadline).await;
                     report.unregistered = self.registration.close(deadline).await;
@@ -200,7 +203,7 @@ impl ClientCore {
                 // Consumers return their messages meanwhile.
                 let (report, ()) = tokio::join!(leave, self.tasks.finish(deadline));
                 let mut report = report.with(consumers).await;
-                // The messages of handlers that were stopped.
+                // Wait again, for the tasks that return the messages of cancelled handlers.
                 self.tasks.finish(deadline).await;
                 if let Some(trace) = &self.trace {
                     until(deadline.at(), trace.flush()).await;
@@ -221,8 +224,8 @@ impl ClientCore {
         })
     }
 
-    /// Shuts one producer down: accepts no more operations, waits up to `bound` for those in progress, and unregisters
-    /// the group unless another producer has it.
+    /// Shuts one producer down: accepts no more operations, waits up to `bound` for those in progress, and
+    /// unregisters the group unless another producer uses it.
     pub(crate) async fn shut_down_member(
         &self,
         member: &ClientMember,

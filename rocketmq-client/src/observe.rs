@@ -1,4 +1,4 @@
-//! What operators see of the operations of producers and consumers: spans, metrics, the log, and the load of a consumer.
+//! Observability for producers and consumers: spans, metrics, the failure log, and consumer load reports.
 
 pub(crate) mod command;
 mod consumer_observer;

@@ -1,4 +1,4 @@
-//! Background tasks, boxed futures, locks, waits and pauses, and the operating system.
+//! Runtime utilities: background tasks, boxed futures, a mutex, backoff, and access to the operating system.
 
 pub(crate) mod futures;
 pub(crate) mod sync;

@@ -1,4 +1,4 @@
-//! The health of brokers, as sends, heartbeats and probes show it.
+//! Tracking broker health from the results of sends, heartbeats and probes.
 
 mod evidence;
 mod incidents;

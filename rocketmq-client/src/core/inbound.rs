@@ -55,11 +55,11 @@ impl PeerRequestHandler for BrokerRequests {
                 return member.handle(broker, request).await;
             }
             match request.code() {
-                // The response is a request of its own.
+                // The decision is sent as a separate request.
                 code::CHECK_TRANSACTION_STATE => {
                     self.transaction_checkers.check(broker, &request).await;
                 }
-                // Confirmed in any case: the client that has replied would send a refused reply again.
+                // Always confirm a reply, because its sender would resend a rejected one.
                 code::PUSH_REPLY_MESSAGE_TO_CLIENT => self.replies.receive(broker, &request),
                 code::NOTIFY_CONSUMER_IDS_CHANGED => self.members_changed(broker, &request),
                 code::RESET_CONSUMER_CLIENT_OFFSET => match ResetOffsets::decode(&request) {

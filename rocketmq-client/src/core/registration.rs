@@ -1,14 +1,14 @@
 //! Registering the groups of a client with the brokers.
 //!
-//! | part | job |
-//! |---|---|
-//! | `members`, `kept_topics`, `subscriptions` | the producers and consumers of the client, and their topics |
-//! | `desired` | derives from those and from the routes what each broker has to know |
-//! | `broker_task` | one task for each broker, which makes that true, and again after any change |
-//! | `registrar` | the requests of those tasks |
+//! - `members`, `kept_topics` and `subscriptions` track the client's producers and consumers, and their
+//!   topics.
+//! - `desired` derives each broker's desired registration from those and from the routes.
+//! - `broker_task` runs one task per broker, which reconciles the actual registration with the desired one.
+//! - `registrar` sends those tasks' requests.
 //!
-//! [`Registration`] passes changes on to the tasks. Callers send no request themselves: they wait for a task, and may stop waiting at any
-//! time. A `GroupConsumer` has an id of its own (`group_members`), and registers that itself.
+//! [`Registration`] passes changes on to the tasks. Callers send no request themselves: they wait for a task,
+//! and may stop waiting at any time. A `GroupConsumer` registers itself, under its own client id
+//! (`group_members`).
 
 mod broker_task;
 mod desired;
@@ -84,7 +84,8 @@ impl Registration {
         &self.registrar.client_id
     }
 
-    /// Passes the changes of producers, consumers and routes on to the tasks of the brokers, and pings proxies. Never ends.
+    /// Forwards changes in producers, consumers and routes to the per-broker tasks, and pings proxies. Never
+    /// returns.
     pub(super) async fn run(self: Arc<Self>, min_silence: Duration) {
         let routes = &self.registrar.routes;
         let mut ticks = interval(INTERVAL);
@@ -98,11 +99,11 @@ impl Registration {
         loop {
             proxies.send_replace(routes.proxies());
             self.update();
-            // A task that has ended with its runtime is started again.
+            // Restart any task whose runtime has shut down.
             self.handles().iter().for_each(|broker| self.ensure_running(broker));
             tokio::select! {
                 () = &mut pings => unreachable!("the sender of the proxies is alive"),
-                // A topic that is no longer in use causes no event.
+                // Poll, because no event signals that a topic has fallen out of use.
                 _ = ticks.tick() => self.keep_routes(),
                 Ok(()) = members.changed() => self.keep_routes(),
                 Ok(()) = subscriptions.changed() => {}
@@ -147,7 +148,7 @@ impl Registration {
         join_all(waits).await;
     }
 
-    /// Has the brokers set their connections for replies again, because a reply has not arrived.
+    /// Re-registers the reply connection with the brokers, because a reply has not arrived.
     pub(crate) fn reply_is_missing(&self) {
         for broker in self.handles() {
             let mut input = broker.input();
@@ -188,7 +189,8 @@ impl Registration {
         brokers: Vec<Arc<BrokerHandle>>,
         deadline: RequestDeadline,
     ) -> usize {
-        // A silent broker fails each request of a round in turn. The registration ends with the connection anyway.
+        // Cap the wait: at a silent broker, a round's requests would time out one after another. Closing the
+        // connection removes the registration anyway.
         let limit = deadline.capped(MAX_SILENCE).at();
         let waits = brokers.into_iter().map(|broker| async move {
             let ticket = broker.take_ticket();
@@ -220,7 +222,7 @@ impl Registration {
         changed.iter().for_each(|broker| self.wake(broker));
     }
 
-    /// Has the routes of the topics that producers keep renewed, also if nothing is sent to them.
+    /// Keeps refreshing the routes of producers' kept topics, even if nothing is sent to them.
     fn keep_routes(&self) {
         for member in self.members.list() {
             let topics = member.topics().list();

@@ -129,7 +129,8 @@ impl ClientSettings {
         self.addresses.clone().map_err(BuildError::AddressMap)
     }
 
-    /// The start of the client's ids. `@` and `#` separate their parts, and `mqadmin` uses an id as the name of a file.
+    /// Validates the instance name. Its characters are restricted because `@` and `#` separate a client id's
+    /// parts, and `mqadmin` uses ids as file names.
     pub(super) fn checked_identity(&self) -> Result<Identity, BuildError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let is_valid = |name: &str| (1..=128).contains(&name.len()) && name.bytes().all(is_allowed);

@@ -17,22 +17,28 @@ use crate::runtime::{sync::Mutex, time::until};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {
-    /// Sends that were in progress when the shutdown began, and ended by themselves. For a client, also such messages of its
-    /// consumers: those in a handler, and those that the application had received and not settled.
+    /// The number of sends that were in progress when the shutdown began, and succeeded or failed within the
+    /// bound. A client's report also counts the messages that its consumers' handlers, or the application,
+    /// finished during the shutdown.
     pub finished: usize,
-    /// Sends that were still in progress at the bound. Each ends with an error of its own. For a client, also the messages whose
-    /// handler was stopped, whose ack was not confirmed during the shutdown, or that the application still held; and all from such a message
-    /// up to the last finished one of its queue. They are delivered again.
+    /// The number of sends still in progress when the bound expired. Each of them fails with its own error.
     ///
-    /// If the shutdown is that of one producer of a [`Client`](crate::Client), a request that was sent before the bound
-    /// continues until its response or its deadline, because the connections stay open for the other producers.
+    /// A client's report also counts messages that will be redelivered: those whose handler was cancelled,
+    /// whose ack was not confirmed during the shutdown, or that the application still held. For each such
+    /// message, the count includes the later messages in its queue up to the last finished one.
+    ///
+    /// When a single producer of a [`Client`](crate::Client) shuts down, a request that was sent before the
+    /// bound continues until its response or its deadline, because the connections stay open for the other
+    /// producers.
     pub unfinished: usize,
-    /// Buffered messages of consumers whose return was not confirmed. They are delivered again after their invisible time at the latest.
+    /// The number of buffered messages whose return to the broker was not confirmed. They are redelivered
+    /// once their invisible time expires, at the latest.
     pub unreturned: usize,
-    /// Brokers that have confirmed that the group, or all groups of the client, are unregistered.
+    /// The number of brokers that confirmed that the group, or all groups of the client, are unregistered.
     pub unregistered: usize,
-    /// Commits of transactions that may not have taken effect. [`Producer::confirm_commits`](crate::Producer::confirm_commits) waits
-    /// for them before a shutdown, and has their ids.
+    /// The number of transaction commits that may not have taken effect.
+    /// [`Producer::confirm_commits`](crate::Producer::confirm_commits) waits for them before a shutdown, and
+    /// reports their ids.
     pub unconfirmed_commits: usize,
     /// The result of closing the connections. All zero if they stay open for other producers.
     pub transport: CloseReport,
@@ -66,7 +72,7 @@ impl ShutdownReport {
     }
 }
 
-/// A consumer that runs handlers, as the layer below it sees it.
+/// The interface through which the client's shutdown drains a consumer.
 pub(crate) trait DrainedConsumer: Send + Sync {
     /// Starts no more handlers. The future shuts the consumer down within `bound`.
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>>;
@@ -110,8 +116,9 @@ impl ClientConsumers {
 pub(crate) struct Shutdown(OnceCell<ShutdownReport>);
 
 impl Shutdown {
-    /// Runs `shut_down`, or waits for the run in progress, until `deadline` and [`GRACE`]. If that is too short,
-    /// `cut_short` ends what is left: the run in progress has a later deadline, or its runtime is not driven.
+    /// Runs `shut_down`, or waits for the run in progress, until `deadline` and [`GRACE`]. If that is too
+    /// short, `cut_short` aborts the remaining work. That happens if the run in progress has a later
+    /// deadline, or its runtime is not driven.
     pub(super) async fn run(
         &self,
         deadline: RequestDeadline,
@@ -158,7 +165,9 @@ fn in_progress(members: &[ClientMember]) -> usize {
     members.iter().map(ClientMember::in_progress).sum()
 }
 
-/// The part of the bound of a client that is kept for returning the messages of stopped handlers.
+/// The most that a client's shutdown reserves from its bound for returning the messages of cancelled
+/// handlers.
 const MAX_RETURN_TIME: Duration = Duration::from_millis(500);
-/// Longer than a shutdown ever takes beyond its deadline, in which tasks get their last poll.
+/// How far a shutdown may overrun its deadline before it is cut short. It covers the final waits for the
+/// client's tasks ([`STOP_LIMIT`]) and then the transport's.
 const GRACE: Duration = Duration::from_millis(300);

@@ -1,4 +1,5 @@
-//! The trace topic: what has become of each message, as the tools of Apache RocketMQ read it (`mqadmin queryMsgTraceById`).
+//! Message traces: records of each message's life cycle, in the format that Apache's tools read
+//! (`mqadmin queryMsgTraceById`).
 
 mod processing;
 mod record;

@@ -1,11 +1,11 @@
-//! Makes the commands in a remedy ready to be pasted into a shell. `rmq` includes this file.
+//! Fills in the `rmq` commands in operator advice, so that they can be pasted into a shell.
 
-/// Fills the placeholders, such as `TOPIC`, of each command that stands in backticks in `text`.
+/// Fills the placeholders, such as `TOPIC`, of each command enclosed in backticks in `text`.
 pub(crate) fn fill_all(text: &str, values: &[(&str, Option<&str>)]) -> String {
     map_commands(text, |command| fill(command, values))
 }
 
-/// Replaces each `rmq` command that stands in backticks in `text` with what `change` makes of it.
+/// Applies `change` to each `rmq` command enclosed in backticks in `text`.
 pub(crate) fn map_commands(text: &str, change: impl Fn(&str) -> String) -> String {
     let parts = text.split('`').map(|part| if part.starts_with("rmq ") { change(part) } else { part.into() });
     parts.collect::<Vec<_>>().join("`")
@@ -17,7 +17,7 @@ pub(crate) fn fill(command: &str, values: &[(&str, Option<&str>)]) -> String {
     for word in command.split(' ') {
         match values.iter().find(|(placeholder, _)| *placeholder == word) {
             Some((_, Some(value))) => words.push(shell_word(value).unwrap_or_else(|| word.into())),
-            // The doctor needs none of its options, so the flag before the placeholder goes as well.
+            // All of `rmq doctor`'s flags are optional, so drop the flag along with its placeholder.
             Some((_, None)) if command.starts_with("rmq doctor") => drop(words.pop()),
             Some((_, None)) | None => words.push(word.into()),
         }

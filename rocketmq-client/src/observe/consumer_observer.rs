@@ -1,4 +1,4 @@
-//! The operations of one consumer, as operators see them.
+//! Spans and metrics for one consumer's operations.
 
 use std::{mem, sync::Arc, thread};
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::message::received::ReceivedMessage;
 
-/// Shows the operations of a consumer to operators. Cheap to clone.
+/// Records spans and metrics for a consumer's operations. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerObserver(Arc<ObservedConsumer>);
 
@@ -22,7 +22,7 @@ pub(crate) struct ConsumerObserver(Arc<ObservedConsumer>);
 struct ObservedConsumer {
     topic: Arc<str>,
     group: Arc<str>,
-    /// The level of the spans of handlers.
+    /// The level of handler spans.
     process_level: Level,
     metrics: ConsumerMetrics,
 }
@@ -64,7 +64,8 @@ impl ConsumerObserver {
         ObservedOperation { observer: self, operation, span, stopwatch: metrics.start(operation) }
     }
 
-    /// Begins a receive from several topics, of which this observer has the first. If no message comes, the metrics name that topic.
+    /// Begins a receive on a multi-topic consumer. This observer belongs to the first topic, which labels the
+    /// metrics if no message arrives.
     pub(crate) fn begin_receive_without_topic(&self) -> ObservedOperation<'_> {
         let operation = ConsumerOperation::Receive;
         let span = span::receive_without_topic(&self.0.group);
@@ -94,7 +95,7 @@ impl ObservedOperation<'_> {
         span::add_message(&self.span, message);
     }
 
-    /// Lets the operation outlive this borrow. It is [resumed](ConsumerObserver::resume) for its end.
+    /// Lets the operation outlive this borrow. [Resume](ConsumerObserver::resume) it to record its result.
     pub(crate) fn detach(mut self) -> DetachedOperation {
         let span = mem::replace(&mut self.span, Span::none());
         DetachedOperation { operation: self.operation, span, stopwatch: self.stopwatch }

@@ -1,4 +1,5 @@
-//! What limits a consumer, and the figures behind it. `consumer/load/` finds that out, and members report it to operators.
+//! A consumer's bottleneck, and the statistics behind it. `consumer/status/` computes them, and group members
+//! report them to admin tools.
 
 use std::{fmt, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -6,11 +7,11 @@ use rocketmq_transport::Excerpt;
 
 use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 
-/// What has limited a consumer lately, and the figures behind it. `Display` gives one line, such as
+/// A consumer's recent bottleneck, and the statistics behind it. `Display` prints one line, such as
 /// `16 of 16 handlers busy, 1.3 s each: about 26 are needed`.
 ///
-/// A consumer looks at itself about once a second, and this value covers the last 30 s. So a new cause shows after about 15 s. It is only
-/// reported: the consumer decides nothing by it.
+/// A consumer samples its state about once a second, and this value covers the last 30 s, so a new bottleneck
+/// appears after about 15 s. The value is informational: it does not affect the consumer's behaviour.
 ///
 /// # Examples
 ///
@@ -30,29 +31,34 @@ pub struct ConsumerLoad {
     pub bottleneck: Bottleneck,
     /// Whether the lag has grown for the last minute.
     pub is_falling_behind: bool,
-    /// The time that the figures cover.
+    /// The period that the statistics cover.
     pub period: Duration,
-    /// The messages that were acked in the period.
+    /// The number of messages acked during the period.
     pub succeeded: u64,
-    /// The attempts that have failed in the period.
+    /// The number of delivery attempts that failed during the period.
     pub failed: u64,
-    /// The messages of its queues from the first unfinished one on, up to 15 s ago. A [`PopConsumer`](crate::PopConsumer) has the lag of its whole
-    /// group, and asks for it only while it has a bottleneck. `None` if it is not known.
+    /// The number of messages from the first unfinished one to the end of each of the consumer's queues. The
+    /// value can be up to 15 s old. A [`PopConsumer`](crate::PopConsumer) reports its whole group's lag, and
+    /// only queries it while it has a bottleneck. `None` if unknown.
     pub lag: Option<u64>,
-    /// The change of the lag in the period. `None` unless the lag was known at both ends.
+    /// How much the lag changed during the period. `None` unless the lag was known at both its start and its
+    /// end.
     pub lag_growth: Option<i64>,
     /// How many handlers were running, on average.
     pub busy_handlers: usize,
     /// How many handlers may run at once. Zero if the application calls `receive`, or the number is not known.
     pub max_handlers: usize,
-    /// The mean time of a handler for one message. The time of a batch is divided among its messages. `None` if no handler has ended.
+    /// The mean handler time per message. A batch's time is divided among its messages. `None` if no handler
+    /// has completed.
     pub processing_time: Option<Duration>,
-    /// The limit on the messages per second.
+    /// The configured rate limit, in messages per second.
     pub max_rate: Option<NonZeroU32>,
-    /// A message that hangs or keeps failing. If the bottleneck is an order, one of the queue or key in which most messages wait.
+    /// A message that hangs or keeps failing. If the bottleneck is ordering, this is a message from the queue
+    /// or key with the most waiting messages.
     pub message: Option<MessagePosition>,
-    /// The brokers that have left the route with messages of this consumer. They stay here, and in the lag, until they are back. Meanwhile
-    /// the bottleneck is [`Broker`](Bottleneck::Broker), unless something else limits the other queues.
+    /// The brokers that left the route while they still held messages for this consumer. They stay in this
+    /// list, and count towards the lag, until they return. Meanwhile the bottleneck is
+    /// [`Broker`](Bottleneck::Broker), unless something else limits the other queues.
     pub missing_brokers: Vec<MissingBroker>,
 }
 
@@ -64,7 +70,7 @@ pub struct MissingBroker {
     pub name: String,
     /// The topic.
     pub topic: String,
-    /// The messages that the consumer knows of there, and has not finished. There may be later ones.
+    /// The number of unfinished messages known to be on that broker. It may also hold newer ones.
     pub lag: u64,
 }
 
@@ -76,42 +82,46 @@ pub struct MessagePosition {
     pub queue: MessageQueue,
     /// Its offset in that queue.
     pub offset: i64,
-    /// For a message that hangs or keeps failing: how many later offsets of its queue have overtaken it. A reset or a restart repeats their
-    /// messages. `None` if that is not known.
+    /// For a message that hangs or keeps failing: how many later offsets of its queue have overtaken it. A
+    /// reset or a restart redelivers those messages. `None` if that is not known.
     pub overtaken: Option<u64>,
 }
 
-/// What the messages of a consumer wait for.
+/// What limits a consumer's throughput.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Bottleneck {
-    /// The consumer cannot tell: it has run for less than 5 s, no single cause prevails, or it belongs to a client that does not report one.
+    /// The bottleneck is unknown: the consumer has run for less than 5 s, no single cause dominates, or its
+    /// client library does not report one.
     #[default]
     Unknown,
     /// The consumer keeps up, or is idle.
     Nothing,
     /// All handlers are busy, or hang.
     Handlers,
-    /// `max_rate` allows no more.
+    /// The consumer has reached its `max_rate`.
     RateLimit,
-    /// The application has paused the consumer, or queues with messages.
+    /// The application has paused the consumer, or queues in which messages are waiting.
     Pause,
-    /// Messages wait for earlier ones of their queue, although handlers are free.
+    /// Messages wait for earlier ones in the same queue, although handlers are free.
     QueueOrder,
-    /// Messages wait for earlier ones of their key, although handlers are free.
+    /// Messages wait for earlier ones with the same key, although handlers are free.
     Key,
-    /// One message hangs, keeps failing or was dropped: it has been the first unfinished one of its queue for 30 s, and for ten times as long as
-    /// a message usually takes. An unordered [`PopConsumer`](crate::PopConsumer) has no offset that it could hold, and never reports this.
+    /// One message hangs, keeps failing or was dropped: it has been the first unfinished one of its queue for
+    /// 30 s, and for ten times as long as a message usually takes. An unordered
+    /// [`PopConsumer`](crate::PopConsumer) has no committed offset for a message to hold back, so it never
+    /// reports this.
     Message,
     /// More attempts fail than succeed, for several messages.
     Failures,
     /// A queue waits for `choose_start` or `before_release`.
     Hook,
-    /// A queue is on its way to or from another member.
+    /// A queue is being handed over to or from another member.
     HandOver,
-    /// A broker fails or is [missing](ConsumerLoad::missing_brokers), or it and the link deliver a backlog more slowly than the application could take it.
+    /// A broker is failing or [missing](ConsumerLoad::missing_brokers), or the broker and the network deliver
+    /// a backlog more slowly than the application could process it.
     Broker,
-    /// Messages are ready, and the application does not ask for them.
+    /// Messages are buffered, but the application is not receiving them.
     Application,
 }
 
@@ -135,7 +145,7 @@ impl Bottleneck {
         Self::Application,
     ];
 
-    /// Its stable name in logs, metrics and JSON, such as `rate-limit`.
+    /// The stable name used in logs, metrics and JSON, such as `rate-limit`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -162,7 +172,7 @@ impl Bottleneck {
 }
 
 impl ConsumerLoad {
-    /// The attempts that have ended in the period.
+    /// The number of attempts that succeeded or failed during the period.
     pub(crate) const fn ended(&self) -> u64 {
         self.succeeded.saturating_add(self.failed)
     }
@@ -173,21 +183,21 @@ impl ConsumerLoad {
         of_topic.map(|broker| broker.lag).fold(0, u64::saturating_add)
     }
 
-    /// Whether messages wait for handlers of which none has ended in the period.
+    /// Whether messages are waiting for handlers, and no handler completed during the period.
     pub(crate) const fn handlers_hang(&self) -> bool {
-        // An order can leave handlers free. If several hang all the same, no single message is at fault.
+        // Ordering can leave some handlers idle. If several others hang, no single message is at fault.
         let is_in_order =
             matches!(self.bottleneck, Bottleneck::Message | Bottleneck::QueueOrder | Bottleneck::Key);
         self.ended() == 0
             && (matches!(self.bottleneck, Bottleneck::Handlers) || (is_in_order && self.busy_handlers > 1))
     }
 
-    /// `count` for each second of the period.
+    /// Converts `count` to a rate per second over the period.
     pub(crate) fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.period.as_secs_f64().max(1.0)
     }
 
-    /// The messages that have arrived in the period, if they are more than have ended.
+    /// The number of messages that arrived during the period, if the lag grew.
     fn excess_arrivals(&self) -> Option<u64> {
         let growth = u64::try_from(self.lag_growth?).ok().filter(|growth| *growth > 0)?;
         Some(self.ended().saturating_add(growth))

@@ -1,4 +1,5 @@
-//! A [`ConsumerLoad`] in the running info of a member: how ours write it, and what can be read from that of any client.
+//! Writing a [`ConsumerLoad`] into a member's running info, and deriving one from any client library's
+//! running info.
 
 use std::{num::NonZeroU32, time::Duration};
 
@@ -104,7 +105,8 @@ impl ConsumerLoad {
         })
     }
 
-    /// What follows from the averages that Java, Go and our earlier versions report. They only show failures, and busy threads.
+    /// Estimates the load from the averages that Java, Go and earlier versions of this crate report. These
+    /// only reveal failures and busy threads.
     fn estimate(info: &RunningInfo) -> Option<Self> {
         if info.status_table.is_empty() {
             return None;
@@ -121,7 +123,7 @@ impl ConsumerLoad {
             failed: in_period(failed),
             ..Self::default()
         };
-        // The rates count messages and the time is that of a call, so their product says nothing about batches.
+        // Rates count messages, but times are per handler call, so their product is meaningless with batches.
         if number("consumeMessageBatchMaxSize").is_none_or(|size| size == 1) {
             load.busy_handlers = busy.round() as usize;
             load.max_handlers = number("PROP_THREADPOOL_CORE_SIZE").unwrap_or(0);
@@ -137,7 +139,7 @@ impl ConsumerLoad {
     }
 }
 
-/// Fewer failures do not show that most handlers fail.
+/// The minimum number of failures needed to conclude that most attempts fail.
 pub(crate) const MIN_FAILED_MESSAGES: u64 = 3;
 const LOAD: &str = "load";
 /// The time over which members average their rates.

@@ -20,10 +20,10 @@ use crate::{
 
 /// Logs the failed operations of one client.
 ///
-/// The first few failures with the same [`Key`] and reason get one line each. The others share one line, with
-/// their count and the latest of them as a sample. That line is written after a second, and then less and
-/// less often while failures go on; by [`flush`](Self::flush); or by the drop of the last handle. Cheap to
-/// clone.
+/// The first few failures with the same [`Key`] and reason are logged individually. Further ones are
+/// aggregated into one line, with their count and the latest as a sample. That line is written after a
+/// second, and then at growing intervals while the failures continue. [`flush`](Self::flush), or dropping the
+/// last handle, writes it immediately. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct FailureLogger(Arc<LoggerState>);
 
@@ -37,7 +37,7 @@ struct LoggerState {
     tasks: BackgroundTasks,
 }
 
-/// What failures must have in common, besides their reason, so that a shared line is true of each of them.
+/// What failures must have in common, besides their reason, to be aggregated into one line.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Key {
     operation: &'static str,
@@ -52,7 +52,7 @@ pub(crate) trait FailedOperation: fmt::Display + fmt::Debug + Send + Sync {
     /// The name of the operation in the message, such as `send`.
     fn name(&self) -> &'static str;
 
-    /// The fields of the transport.
+    /// The transport-level log fields.
     fn line(&self) -> FailureLine<'_>;
 
     /// The status with which the broker has refused the operation. Default: none.
@@ -60,7 +60,7 @@ pub(crate) trait FailedOperation: fmt::Display + fmt::Debug + Send + Sync {
         None
     }
 
-    /// The fields of the client. Default: none.
+    /// The client-level log fields. Default: none.
     fn client_fields(&self) -> ClientFields<'_> {
         ClientFields::default()
     }
@@ -73,12 +73,13 @@ pub(crate) struct ClientFields<'a> {
     pub(crate) topic: Option<&'a str>,
     pub(crate) queue_id: Option<u32>,
     pub(crate) attempt: Option<u32>,
-    /// Of a message that may be stored.
+    /// The message's id, if the message may have been stored.
     pub(crate) message_id: Option<&'a str>,
 }
 
 impl FailureLogger {
-    /// Creates a log for the requests of `transport`. LoggerState lines are written in `tasks`.
+    /// Creates a logger for `transport`'s requests. Aggregated lines are written by a task spawned on
+    /// `tasks`.
     pub(crate) fn new(transport: Transport, addresses: AddressTranslation, tasks: BackgroundTasks) -> Self {
         let (throttle, repeated) = (LogThrottle::new(), LoggedBrokers::default());
         Self(Arc::new(LoggerState {
@@ -115,15 +116,16 @@ impl FailureLogger {
         }
     }
 
-    /// Logs a failed request of the client itself to a broker, such as a heartbeat.
+    /// Logs the failure of one of the client's own requests, such as a heartbeat.
     pub(crate) fn record_request(&self, error: &TransportError) {
         self.record(FailedRequest { announced: self.0.addresses.announced(error), error: error.clone() });
     }
 
-    /// Whether to log the failure of an operation that is repeated until it succeeds. If so, further ones of `subject`, such as a
-    /// broker, are not logged for a minute.
+    /// Rate-limits logging for an operation that is retried until it succeeds. Returns true at most once a
+    /// minute per `subject`, such as a broker.
     pub(crate) fn is_due(&self, subject: &str) -> bool {
-        // The end of a program makes such operations fail in arbitrary ways, none of which is a fault of the broker.
+        // Runtime shutdown makes such operations fail in arbitrary ways, none of which is a fault of the
+        // broker.
         self.0.repeated.is_due(subject, Instant::now()) && !is_runtime_ending()
     }
 
@@ -132,12 +134,13 @@ impl FailureLogger {
         self.is_first_of(feature.name, broker)
     }
 
-    /// Whether to write the `warning` about `subject`, such as a broker. That is so once, as long as [`WrittenWarnings`] has room.
+    /// Whether to write the `warning` about `subject`, such as a broker. True only the first time, unless
+    /// [`WrittenWarnings`] has overflowed since.
     pub(crate) fn is_first_of(&self, warning: &'static str, subject: &str) -> bool {
         self.0.warned.is_first(warning, subject)
     }
 
-    /// Writes the shared lines now.
+    /// Writes the aggregated lines now.
     pub(crate) fn flush(&self) {
         self.0.flush();
     }
@@ -148,7 +151,8 @@ impl LoggerState {
         self.throttle.take_all().iter().for_each(write_suppressed);
     }
 
-    /// The number of requests in flight at `peer`. Only computed for a line, because it visits every peer.
+    /// The number of requests in flight at `peer`. Only computed when a line is written, because it visits
+    /// every peer.
     fn in_flight(&self, peer: Option<&Peer>) -> Option<u64> {
         let usage = self.transport.usage();
         usage.peers.iter().find(|usage| Some(&usage.peer) == peer).map(|usage| usage.pending)
@@ -161,7 +165,7 @@ impl Drop for LoggerState {
     }
 }
 
-/// Writes the shared lines when it is dropped: at `due`, or earlier if the runtime of the task ends.
+/// Writes the aggregated lines when it is dropped: at `due`, or earlier if the task's runtime shuts down.
 struct PendingReport {
     log: FailureLogger,
     due: Instant,
@@ -178,7 +182,7 @@ impl Drop for PendingReport {
     }
 }
 
-/// A failed request of the client itself.
+/// The failure of one of the client's own requests.
 #[derive(Debug)]
 struct FailedRequest {
     error: TransportError,
@@ -215,7 +219,7 @@ fn write_suppressed(suppressed: &Suppressed<Key, Box<dyn FailedOperation>>) {
     write(&**sample, &message, None, (*count > 1).then_some(*count));
 }
 
-/// Writes the line of `failed`. If `folded` is set, the line stands for this number of similar failures.
+/// Logs `failed`. If `folded` is set, the line aggregates that many similar failures.
 fn write(failed: &dyn FailedOperation, message: &str, in_flight: Option<u64>, folded: Option<u64>) {
     let mut line = failed.line();
     (line.in_flight, line.folded) = (in_flight, folded);

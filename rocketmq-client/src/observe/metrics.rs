@@ -1,7 +1,8 @@
-//! The operations of producers and consumers as metrics of the `metrics` facade, with the names of OpenTelemetry.
+//! Producer and consumer metrics for the `metrics` facade, named after OpenTelemetry's conventions.
 //! docs/observability.md lists them.
 //!
-//! The recorder is foreign code. No lock is held while it registers a metric, and only a producer's read lock while it changes one.
+//! The recorder is user code. No lock is held while it registers a metric, and only a producer's read lock
+//! while it changes one.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,7 @@ use super::operation::ConsumerOperation;
 /// The metrics of a producer.
 #[derive(Debug)]
 pub(crate) struct ProducerMetrics {
-    /// The metrics of successful sends, by topic. A topic beyond [`MAX_TOPICS`] replaces them all.
+    /// The metrics of successful sends, by topic. The cache is cleared when it would exceed [`MAX_TOPICS`].
     topics: RwLock<BTreeMap<Arc<str>, Arc<SendMetrics>>>,
 }
 
@@ -40,7 +41,7 @@ impl ProducerMetrics {
         Self { topics: RwLock::default() }
     }
 
-    /// A send of `messages` to `topic` has succeeded.
+    /// Records a successful send of `messages` to `topic`.
     pub(crate) fn sent(&self, topic: &str, messages: usize, elapsed: Duration) {
         self.record(topic, |metrics| {
             metrics.duration.record(elapsed);
@@ -48,7 +49,7 @@ impl ProducerMetrics {
         });
     }
 
-    /// Sends of one message each to `topic` have succeeded, after these times.
+    /// Records successful single-message sends to `topic`, with their durations.
     pub(crate) fn sent_each(&self, topic: &str, elapsed: impl ExactSizeIterator<Item = Duration> + Clone) {
         self.record(topic, |metrics| {
             elapsed.clone().for_each(|elapsed| metrics.duration.record(elapsed));
@@ -62,7 +63,7 @@ impl ProducerMetrics {
         recorded.unwrap_or_else(|| record(&self.register(topic)));
     }
 
-    /// A send has failed. Without a `topic`, there was no attempt.
+    /// Records a failed send. `topic` is `None` if no attempt was made.
     #[cold]
     pub(crate) fn failed(
         &self,
@@ -101,7 +102,8 @@ pub(super) struct ConsumerMetrics {
     consumed: Counter,
     /// The durations of successful operations, by [`ConsumerOperation`].
     durations: [Histogram; ConsumerOperation::ALL.len()],
-    /// Whether each of them has turned out to have no recorder, so that the clock need not be read. It synchronises nothing.
+    /// Whether each histogram has turned out to have no recorder, so that the clock need not be read. It
+    /// synchronises nothing.
     is_unrecorded: [AtomicBool; ConsumerOperation::ALL.len()],
 }
 
@@ -154,7 +156,8 @@ impl ConsumerMetrics {
     }
 }
 
-/// The metrics of one topic of a group member. Gauges change by differences, so that members with the same labels add up.
+/// The metrics of one topic of a group member. Gauges are updated by deltas, so that members with the same
+/// labels add up.
 #[derive(Debug)]
 pub(crate) struct GroupMetrics {
     rebalances: Counter,
@@ -205,7 +208,7 @@ pub(crate) fn count_bottleneck(group: &str, cause: &'static str) -> GaugeShare {
     share
 }
 
-/// A summand of a gauge, until it is dropped.
+/// A contribution to a gauge, which is subtracted again on drop.
 #[derive(Debug)]
 pub(crate) struct GaugeShare {
     gauge: Gauge,

@@ -1,4 +1,4 @@
-//! What `metrics.rs` has, without the feature `metrics`: nothing is recorded.
+//! A no-op replacement for `metrics.rs`, used without the `metrics` feature.
 
 use std::{sync::Arc, time::Duration};
 

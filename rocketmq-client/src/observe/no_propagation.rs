@@ -1,4 +1,4 @@
-//! Stands in for `propagation` without the feature `opentelemetry`.
+//! A no-op replacement for `propagation.rs`, used without the `opentelemetry` feature.
 
 use tracing::{Level, Span};
 

@@ -1,4 +1,4 @@
-//! The operations of a consumer and the kinds of errors, as labels and spans name them.
+//! The names of consumer operations and error kinds in metric labels and spans.
 
 /// An operation of a consumer, which has spans and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ impl ConsumerOperation {
     pub(crate) const ALL: [Self; 5] =
         [Self::Receive, Self::Process, Self::Ack, Self::RetryAfter, Self::Extend];
 
-    /// The name, which is that of the method.
+    /// The name of the corresponding method.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Receive => "receive",

@@ -1,4 +1,4 @@
-//! Carries the context of an OpenTelemetry trace in the properties of messages.
+//! Propagating the OpenTelemetry trace context through message properties.
 
 use std::ops::Deref;
 
@@ -15,7 +15,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use super::span;
 use crate::message::{Message, received::ReceivedMessage};
 
-/// Whether a client carries contexts.
+/// Whether a client propagates trace contexts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Propagation {
     is_on: bool,
@@ -82,7 +82,8 @@ impl SenderContext {
         }
     }
 
-    /// Calls `function`. The spans that it creates are in the trace, even if a filter has disabled those of the client.
+    /// Calls `function`. The spans that it creates are in the trace, even if a filter has disabled the
+    /// client's spans.
     #[inline]
     pub(crate) fn in_scope<T>(&self, function: impl FnOnce() -> T) -> T {
         let _attached = self.0.as_ref().map(|context| Context::clone(context).attach());
@@ -91,11 +92,14 @@ impl SenderContext {
 }
 
 impl ReceivedMessage {
-    /// Returns a new span `process` at the level `INFO`, which continues the trace in which the message was sent. Without a context in the
-    /// message, it is a child of the current span.
+    /// Returns a new `process` span at the `INFO` level, which continues the trace in which the message was
+    /// sent. If the message carries no trace context, the span is a child of the current span.
     ///
-    /// Use it for a message from `receive`, or for one of a batch. A handler of `run` is in such a span already, after
-    /// [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry).
+    /// Use this for a message from `receive`, or for an individual message in a batch. With
+    /// [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry), a `run` handler already runs in
+    /// such a span.
+    ///
+    /// Requires the `opentelemetry` feature.
     ///
     /// # Examples
     ///
@@ -138,7 +142,7 @@ struct Outgoing<'a>(&'a mut Message);
 
 impl Injector for Outgoing<'_> {
     fn set(&mut self, key: &str, value: String) {
-        // A property cannot be empty, as `tracestate` usually is.
+        // Ignore the error: empty values, which `tracestate` usually is, are not valid properties.
         let _ = self.0.set_property(key, value);
     }
 }
@@ -155,5 +159,5 @@ impl Extractor for Incoming<'_> {
     }
 }
 
-/// Room for the context of a trace that the send itself begins. That of W3C has 68 bytes.
+/// The space reserved for the context of a trace that the send itself starts. A W3C context takes 68 bytes.
 const NEW_TRACE_BYTES: usize = 256;

@@ -1,4 +1,5 @@
-//! What an operator can do about the load of a consumer. The log, `rmq group describe` and `rmq doctor` all give this advice.
+//! Advice for operators on each consumer bottleneck. The log, `rmq group describe` and `rmq doctor` all give
+//! this advice.
 
 use super::{
     command::fill_all,
@@ -6,7 +7,8 @@ use super::{
 };
 
 impl ConsumerLoad {
-    /// What an operator can do about this load of a consumer of `group`. Its commands need only the options for the connection.
+    /// Returns advice for an operator on how to relieve this bottleneck in `group`. The `rmq` commands in it
+    /// are complete except for the connection options.
     #[must_use]
     pub fn remedy(&self, group: &str) -> String {
         fill_remedy(self.remedy_template(), group, self.message.as_ref())
@@ -17,7 +19,8 @@ impl ConsumerLoad {
         match self.bottleneck {
             _ if self.handlers_hang() => HANDLERS_HANG,
             Bottleneck::Broker if !self.missing_brokers.is_empty() => MISSING_BROKER,
-            // A reset is only advised if the message blocks its queue. If others have overtaken it, a reset would repeat them.
+            // A reset is only advised if the message blocks its queue. If others have overtaken it, a reset
+            // would redeliver them.
             Bottleneck::Message if overtaken == Some(0) => BLOCKING_MESSAGE,
             bottleneck => bottleneck.remedy(),
         }
@@ -25,8 +28,8 @@ impl ConsumerLoad {
 }
 
 impl Bottleneck {
-    /// What an operator can do about it in general. Its commands have placeholders in capitals. [`ConsumerLoad::remedy`] fills them, and
-    /// knows the case.
+    /// Returns general advice for an operator on this bottleneck. The commands in it contain upper-case
+    /// placeholders. [`ConsumerLoad::remedy`] fills them in, and tailors the advice to the situation.
     #[must_use]
     pub const fn remedy(self) -> &'static str {
         match self {

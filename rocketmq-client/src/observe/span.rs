@@ -1,4 +1,5 @@
-//! The spans of operations, with the attributes of OpenTelemetry. `tracing-opentelemetry` reads the fields `otel.*`.
+//! Tracing spans for operations, with OpenTelemetry attributes. `tracing-opentelemetry` reads the `otel.*`
+//! fields.
 
 use tracing::{Level, Span, field::Empty, level_filters::LevelFilter};
 
@@ -78,7 +79,7 @@ pub(super) fn process(
     span
 }
 
-/// The span of an operation of a consumer, with the `message` that it is for. That of a handler has `process_level`.
+/// The span of a consumer operation on `message`. Handler spans use `process_level`.
 pub(super) fn consumer(
     operation: ConsumerOperation,
     process_level: Level,
@@ -118,7 +119,7 @@ pub(super) fn add_topic(span: &Span, operation: ConsumerOperation, topic: &str) 
 
 /// Adds the id of a received message.
 pub(super) fn add_message(span: &Span, message: &ReceivedMessage) {
-    // The id has to be searched for.
+    // Finding the id scans the properties, so skip it for a disabled span.
     if !span.is_disabled() {
         add_message_id(span, message.message_id());
     }

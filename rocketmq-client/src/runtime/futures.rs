@@ -1,8 +1,8 @@
-//! Futures without a type of their own, which keep builds short.
+//! Type-erased futures, which keep compile times short.
 //!
-//! The compiler repeats the code of an `async fn`, and that of its drop, in each codegen unit and each application that awaits it. It also
-//! compiles tokio's task for each type that is spawned. So tasks are boxed. Functions with many callers are boxed too, unless
-//! every message passes them.
+//! The compiler duplicates an `async fn`'s code and drop glue in each codegen unit and each application that
+//! awaits it. It also compiles tokio's task for each type that is spawned. So tasks are boxed. Functions with
+//! many callers are boxed too, unless they are on the per-message hot path.
 
 use std::pin::Pin;
 
@@ -17,7 +17,8 @@ pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFu
     Box::pin(future)
 }
 
-/// The same for a part of a public future that is `Sync`, on which applications may rely. No future that makes a request itself is.
+/// Like [`boxed`], for use inside a public future that is `Sync`, which applications may rely on. A future
+/// that makes a request directly is never `Sync`.
 #[inline(never)]
 pub(crate) fn boxed_sync<'a, T>(future: impl Future<Output = T> + Send + Sync + 'a) -> SyncBoxFuture<'a, T> {
     Box::pin(future)

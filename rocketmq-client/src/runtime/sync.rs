@@ -1,4 +1,4 @@
-//! A mutex without poisoning. `rmq` includes this file, too.
+//! A mutex without poisoning.
 
 pub(crate) use std::sync::MutexGuard;
 use std::sync::{self, PoisonError};

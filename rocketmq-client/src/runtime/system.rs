@@ -1,6 +1,8 @@
-//! What the client takes from the operating system, and what therefore differs between two runs: the wall clock, the parts of ids, and threads.
+//! The sources of nondeterminism that come from the operating system: the wall clock, the ingredients of ids,
+//! and threads.
 //!
-//! All of it passes through here, so that the simulation can replace it. Only builds inside the repository have the code for that.
+//! All access goes through this module, so that the simulation can replace it. The replacement is only
+//! compiled with `--cfg rocketmq_simulation`.
 
 #![expect(clippy::disallowed_methods, reason = "the rest of the crate has to use these functions")]
 
@@ -29,7 +31,8 @@ pub(crate) fn unix_time() -> Duration {
     wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A random number for an id. It is the operating system's, because an application can give the generator of `fastrand` a fixed seed.
+/// A random number for an id. It is seeded by the operating system, because an application may give
+/// `fastrand` a fixed seed.
 pub(crate) fn random_id() -> u64 {
     #[cfg(rocketmq_simulation)]
     if let Some(id) = simulated::random_id() {
@@ -68,7 +71,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ) -> JoinHandle<T> {
     #[cfg(rocketmq_simulation)]
     if simulated::is_entered() {
-        // A thread would race with the tasks.
+        // A real thread would make the simulation nondeterministic.
         return runtime.spawn(async { work() });
     }
     runtime.spawn_blocking(work)

@@ -1,4 +1,4 @@
-//! The background tasks of a client, which end together.
+//! The background tasks of a client, which are stopped together.
 
 use std::{
     convert::Infallible,
@@ -46,7 +46,8 @@ pub(crate) struct BackgroundTasks {
     finishing: TaskTracker,
 }
 
-/// A task that runs as long as its client is used. After the end of its runtime the next use starts it again.
+/// A task that runs as long as its client is used. If its runtime shuts down, the client's next use restarts
+/// it.
 #[derive(Debug, Default)]
 pub(crate) struct RestartableTask {
     state: Arc<TaskState>,
@@ -85,10 +86,10 @@ impl BackgroundTasks {
         Self { transport, stop, running: TaskTracker::new(), shutdown, finishing: TaskTracker::new() }
     }
 
-    /// Runs `task` until it ends or is stopped, which can happen at each of its awaits.
+    /// Runs `task` until it completes or the client stops it, which can happen at any await point.
     ///
-    /// The runtime may end before the first poll. What a task must do in any case belongs in the drop of a value that
-    /// it holds.
+    /// The runtime may shut down before the first poll, so cleanup that must always happen belongs in a drop
+    /// guard that the task owns.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(boxed(task));
     }
@@ -101,7 +102,8 @@ impl BackgroundTasks {
         self.transport.spawn(self.running.track_future(task));
     }
 
-    /// Runs `task` to its end, also while the client shuts down or after its drop. The task needs a time limit of its own.
+    /// Runs `task` to completion, even if the client shuts down or is dropped. The task must have its own
+    /// timeout.
     pub(crate) fn spawn_to_end(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed_to_end(boxed(task));
     }
@@ -120,7 +122,8 @@ impl BackgroundTasks {
         self.finishing.token()
     }
 
-    /// Begins the shutdown, and waits until `deadline` for the tasks that run to their end.
+    /// Begins the shutdown, and waits until `deadline` for the tasks from
+    /// [`spawn_to_end`](Self::spawn_to_end).
     pub(crate) async fn finish(&self, deadline: RequestDeadline) {
         self.shutdown.cancel();
         self.finishing.close();
@@ -169,8 +172,8 @@ impl BackgroundTasks {
     }
 }
 
-/// The output of a task that has ended. A panic of the task is continued in the caller. `None` if the task was aborted,
-/// as at the end of its runtime.
+/// Returns a finished task's output, or resumes its panic in the caller. `None` if the task was aborted, for
+/// example by runtime shutdown.
 pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
     match ended.map_err(JoinError::try_into_panic) {
         Ok(output) => Some(output),

@@ -1,4 +1,4 @@
-//! Pauses that grow with each failure, and waits with an optional limit.
+//! Exponential backoff, and waits with an optional deadline.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ pub(crate) fn exponential(first: Duration, nth: u32) -> Duration {
     first.saturating_mul(2u32.saturating_pow(nth.saturating_sub(1)))
 }
 
-/// The [`exponential`] pauses after failures in a row, up to a limit.
+/// Capped [`exponential`] backoff for consecutive failures.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     first: Duration,

@@ -1,4 +1,4 @@
-//! Evidence for the health of a broker.
+//! Classifying request results as evidence of a broker's health.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use rocketmq_transport::{Stage, TransportError, TransportErrorKind};
 
 use crate::cluster::latency::SLOW;
 
-/// The evidence of one request for the health of its broker.
+/// What one request's result says about its broker's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
     /// The broker responded.
@@ -17,7 +17,7 @@ pub(crate) enum Evidence {
     Overloaded,
     /// The broker did not respond for [`SLOW`], or could not be connected to.
     Unreachable,
-    /// The request ended too early. A probe is needed.
+    /// The request was given up too early to tell. A probe is needed.
     Inconclusive,
 }
 
@@ -40,13 +40,14 @@ impl Evidence {
         }
     }
 
-    /// The evidence of a request that got no response through a proxy. Other responses on the connection say nothing about this broker.
+    /// Adjusts the evidence for a request that went through a proxy, where other responses on the connection
+    /// may come from other brokers.
     pub(super) fn behind_proxy(self) -> Self {
         if self == Self::Overtaken { Self::Unreachable } else { self }
     }
 
     fn of_silence(error: &TransportError, waited: Duration) -> Self {
-        // While the client's process stood still, it could not receive a response.
+        // Do not blame the broker for time in which this process was stalled.
         let waited = waited.saturating_sub(error.client_stalled().unwrap_or_default());
         // The broker may have responded to other requests meanwhile.
         let silent = error.last_heard().map_or(waited, |heard| heard.min(waited));

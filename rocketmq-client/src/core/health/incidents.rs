@@ -1,7 +1,8 @@
-//! Which changes in the state of a broker get a log line. Pure: time is an argument.
+//! Decides which changes in a broker's health are logged. Does no I/O, and takes the time as an argument.
 //!
-//! An *incident* begins with the first trouble of a broker, and ends when the broker stores a message after [`CALM`] without any. Each kind
-//! of trouble is news once in an incident, so a broker that flaps has a single one.
+//! An *incident* starts with a broker's first fault ([`Trouble`]). It ends when the broker stores a message
+//! after [`CALM`] without a fault. Each kind of fault is logged once per incident, so a flapping broker does
+//! not flood the log.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,18 +16,18 @@ use crate::{address::broker::BrokerAddress, cluster::latency::SLOW};
 pub(crate) enum Trouble {
     /// Its connection is lost, or none can be opened.
     Unreachable,
-    /// It answers too late, or not at all. A single request cannot tell which.
+    /// It responds too late, or not at all. A single request cannot tell which.
     Unresponsive,
-    /// It answers sends with this error.
+    /// It rejects sends with this status.
     Refusing(Code),
     /// No replica confirms what it stores.
     NotReplicating,
-    /// Its disk does not confirm in time what it stores.
+    /// It does not flush stored messages to disk in time.
     NotFlushing,
 }
 
 impl Trouble {
-    /// The trouble of a broker that is to blame for `error`. `None` if the error does not tell.
+    /// Classifies an `error` that the broker caused. `None` if the error is ambiguous.
     pub(crate) fn of(error: &TransportError) -> Option<Self> {
         match error.kind() {
             // The transport backs off after a failed dial as well as after a silent connection, so this could be either.
@@ -37,7 +38,7 @@ impl Trouble {
     }
 }
 
-/// The brokers that have an incident, or a sign of one.
+/// The brokers with an ongoing or suspected incident.
 #[derive(Debug, Default)]
 pub(super) struct Incidents(BTreeMap<BrokerAddress, Incident>);
 
@@ -45,9 +46,11 @@ pub(super) struct Incidents(BTreeMap<BrokerAddress, Incident>);
 struct Incident {
     began: Instant,
     last_trouble: Instant,
-    /// At most [`MAX_TROUBLES`]. Empty while there are only sends that were given up early.
+    /// The faults logged so far, at most [`MAX_TROUBLES`]. Empty while the only evidence is sends that were
+    /// abandoned early.
     reported: Vec<Trouble>,
-    /// For how long such sends have been waiting since the last stored message, and when the last of them ended.
+    /// The total time that abandoned sends have waited since the last stored message, and when the latest was
+    /// abandoned.
     unanswered: (Duration, Instant),
 }
 
@@ -56,7 +59,7 @@ impl Incidents {
         self.0.is_empty()
     }
 
-    /// Records `trouble`, and returns whether it is news.
+    /// Records `trouble`, and returns whether it is new in this incident.
     pub(super) fn add(&mut self, broker: &BrokerAddress, trouble: Trouble, now: Instant) -> bool {
         let incident = self.entry(broker, now);
         incident.last_trouble = now;
@@ -67,8 +70,8 @@ impl Incidents {
         is_news
     }
 
-    /// Records a send that has waited from `began` on, and was given up. Returns whether such sends have by now waited for [`SLOW`] without
-    /// a stored message in between. The time in which several have waited counts once.
+    /// Records a send that was abandoned after waiting since `began`. Returns whether abandoned sends have
+    /// now waited for [`SLOW`] in total, without a stored message in between. Overlapping waits count once.
     pub(super) fn add_unanswered(&mut self, broker: &BrokerAddress, began: Instant, now: Instant) -> bool {
         let (waited, until) = &mut self.entry(broker, began).unanswered;
         *waited += now.saturating_duration_since(began.max(*until));
@@ -76,7 +79,8 @@ impl Incidents {
         *waited >= SLOW
     }
 
-    /// Records that `broker` has stored a message as it should. If that ends an incident, returns how long the trouble has lasted.
+    /// Records that `broker` stored a message normally. If that ends an incident, returns the incident's
+    /// duration.
     pub(super) fn add_stored(&mut self, broker: &BrokerAddress, now: Instant) -> Option<Duration> {
         let Some(incident) = self.0.get_mut(broker) else {
             self.forget_old(now);
@@ -102,17 +106,18 @@ impl Incidents {
         })
     }
 
-    /// A broker that was removed, or has moved, never recovers.
+    /// Expires old incidents, because a broker that was removed or has moved never reports a recovery.
     fn forget_old(&mut self, now: Instant) {
         self.0.retain(|_, incident| now < incident.last_trouble + MAX_AGE);
     }
 }
 
-/// Twice the longest time for which sends avoid a broker, so that one which still fails is tried within it.
+/// How long a broker must be free of faults before its incident can end. It is twice the longest cool-down,
+/// so that a broker that is still failing gets tried, and fails, within this time.
 const CALM: Duration = Duration::from_secs(60);
-/// How long after its last trouble an incident is forgotten, without a line about a recovery.
+/// How long after its last fault an incident is forgotten, without logging a recovery.
 const MAX_AGE: Duration = Duration::from_secs(3_600);
-/// A peer can answer with ever new codes.
+/// Bounds an incident's memory and log lines, since a peer can keep responding with new status codes.
 const MAX_TROUBLES: usize = 8;
 
 #[cfg(test)]

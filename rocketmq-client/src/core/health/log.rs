@@ -1,4 +1,5 @@
-//! The log lines about the state of brokers. They are all that shows a fault while other brokers take the messages.
+//! Logging changes in broker health. While sends fail over successfully, these lines are the only sign of a
+//! fault.
 
 use std::{
     fmt,
@@ -15,21 +16,22 @@ use crate::{
     runtime::{sync::Mutex, tasks::is_runtime_ending},
 };
 
-/// Logs each trouble of a broker once, and its recovery once.
+/// Logs each kind of broker fault once per incident, and the recovery once.
 #[derive(Debug)]
 pub(crate) struct HealthLog {
-    /// Lets sends skip the lock of `incidents`. Relaxed: after an old value, the next send finds the recovery.
+    /// Lets sends skip the lock of `incidents`. Relaxed: if a send reads a stale value, the next send notices
+    /// the recovery.
     has_incidents: AtomicBool,
     incidents: Mutex<Incidents>,
     transport: Transport,
 }
 
-/// The request that has shown a trouble.
+/// The request that revealed a fault.
 #[derive(Clone, Copy)]
 pub(crate) struct Witness<'a> {
     pub(crate) topic: Option<&'a str>,
     pub(crate) stage: Option<Stage>,
-    /// How it has ended.
+    /// The request's error or status.
     pub(crate) outcome: &'a dyn fmt::Display,
 }
 
@@ -40,13 +42,13 @@ impl HealthLog {
 
     #[cold]
     pub(crate) fn trouble(&self, broker: &BrokerAddress, trouble: Trouble, witness: Witness<'_>) {
-        // The end of a program drops its sends and connections, which is no fault of a broker.
+        // Runtime shutdown drops sends and connections, which is not the broker's fault.
         if self.update(|incidents| incidents.add(broker, trouble, Instant::now())) && !is_runtime_ending() {
             write(broker, trouble, witness);
         }
     }
 
-    /// Records a send that has waited since `began`, and was given up before it could show a trouble by itself.
+    /// Records a send that waited since `began`, and was abandoned too early to prove a fault by itself.
     #[cold]
     pub(crate) fn unanswered(&self, latency: &BrokerLatency, began: Instant, witness: Witness<'_>) {
         if latency.lock().heard_at() > Some(began) {
@@ -59,7 +61,7 @@ impl HealthLog {
         }
     }
 
-    /// Records that `broker` has stored a message as it should.
+    /// Records that `broker` has stored a message normally.
     #[inline]
     pub(crate) fn stored(&self, broker: &BrokerAddress, now: Instant) {
         if self.has_incidents.load(Relaxed) {

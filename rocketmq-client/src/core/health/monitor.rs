@@ -40,19 +40,21 @@ use crate::{
 
 /// The health of a client's brokers. Cheap to clone.
 ///
-/// While an unreachable broker is in a route, a task of its own probes it, so that one broker does not
-/// delay the probes of another.
+/// While an unreachable broker is in a route, a dedicated task probes it, so that one broker does not delay
+/// the probes of another.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthMonitor(Arc<MonitorState>);
 
 #[derive(Debug)]
 struct MonitorState {
-    /// Lets sends skip the lock of `table`. Relaxed: a send that reads an old value only uses another order of brokers.
+    /// Lets sends skip the lock of `table`. Relaxed: a send that reads a stale value merely tries the brokers
+    /// in a different order.
     is_all_healthy: AtomicBool,
     table: Mutex<HealthTable>,
     log: HealthLog,
     sends: LatencyTable,
-    /// A broker answers a reply only after the requester has confirmed it, so replies are compared among themselves.
+    /// Tracked separately from sends, because a broker only confirms a reply after the requester has
+    /// confirmed it.
     replies: LatencyTable,
     transport: Transport,
     routes: Routes,
@@ -74,7 +76,8 @@ impl RouteHealth {
         self.0.get(index).copied().unwrap_or_default()
     }
 
-    /// Marks the brokers that lag behind the fastest healthy one. `latencies` are those of the route.
+    /// Marks the brokers that lag behind the fastest healthy one. `latencies` has one entry per broker in the
+    /// route.
     #[cold]
     pub(crate) fn with_lagging(&self, latencies: &[Arc<BrokerLatency>], now: Instant) -> Self {
         let brokers = || latencies.iter().enumerate().map(|(index, latency)| (self.of(index), latency));
@@ -116,13 +119,13 @@ impl HealthMonitor {
         &self.0.log
     }
 
-    /// How long the brokers take for sends.
+    /// Each broker's send latency.
     #[inline]
     pub(crate) fn send_latencies(&self) -> &LatencyTable {
         &self.0.sends
     }
 
-    /// How long they take for replies.
+    /// Each broker's latency for reply messages.
     pub(crate) fn reply_latencies(&self) -> &LatencyTable {
         &self.0.replies
     }
@@ -163,7 +166,7 @@ impl HealthMonitor {
         self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
     }
 
-    /// Probes the brokers at `peer`, for which a heartbeat has proved nothing.
+    /// Probes the brokers at `peer`, after an inconclusive heartbeat.
     pub(crate) fn request_probe(&self, peer: &Peer) {
         for broker in self.0.routes.brokers_at(peer) {
             self.update(&broker, Evidence::Inconclusive, None);
@@ -209,7 +212,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Probes a broker until it responds, its cool-down is over, or it is in no route any more.
+    /// Probes a broker until it responds, its cool-down is over, or it has left all routes.
     async fn probe_until_healthy(self, target: ProbeTarget, mut late: Option<LateAnswer>) {
         let broker = &target.broker;
         let mut has_failed = false;
@@ -308,10 +311,11 @@ impl HealthMonitor {
     /// Waits for a late response of `broker`. `None` if none can come any more.
     async fn late_response(&self, broker: &BrokerAddress, late: Option<&LateAnswer>) -> Option<()> {
         let response = late?.wait().await?;
-        // An error may be the timeout of a proxy.
+        // Behind a proxy, an error response may be the proxy's own timeout, which says nothing about the
+        // broker.
         (response.code() == Code::SUCCESS || self.0.routes.proxied_queue(broker).is_none()).then_some(())
     }
 }
 
-/// The timeout of a probe.
+/// The timeout of a probe. It exceeds [`SLOW`], so that a probe that times out is conclusive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Pings of a proxy while one of its brokers does not respond.
+//! Keeping a proxy connection alive while one of the brokers behind it does not respond.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -8,7 +8,8 @@ use tokio::{sync::watch, time::sleep};
 use super::probe::probe;
 use crate::runtime::futures::join_all;
 
-/// Pings each of `proxies` that is quiet while a request to it is about to time out. Ends with the sender of `proxies`.
+/// Pings each of `proxies` that is quiet while a request to it is about to time out. Returns when the sender
+/// of `proxies` is dropped.
 ///
 /// The transport retires a connection that had no response in the `min_silence` before a timeout. Behind a proxy, that may be the fault of
 /// one broker. The proxy answers pings itself, so the connection is kept if it works.
@@ -20,7 +21,7 @@ pub(crate) async fn ping_proxies(
     let interval = (min_silence / 4).max(MIN_INTERVAL);
     let is_due = |request: &InFlightRequest| match request.stage {
         Some(_) => request.budget_left < min_silence,
-        // The silence after a request that has ended early is checked later.
+        // A tombstone: the request was abandoned, but the transport still checks for silence later.
         None => request.age < min_silence.saturating_mul(4),
     };
     while proxies.wait_for(|proxies| !proxies.is_empty()).await.is_ok() {

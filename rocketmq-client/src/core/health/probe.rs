@@ -1,4 +1,4 @@
-//! Requests that only show whether a broker responds. They register nothing.
+//! Health probes: heartbeats without groups, which only show whether a broker responds.
 
 use std::time::Duration;
 
@@ -19,13 +19,15 @@ pub(crate) fn probe<'a>(
     boxed(async move { transport.call(broker, probe_request(), probe_options(deadline)).await.map(drop) })
 }
 
-/// Whether a message could be lost with the connection to `broker`: nothing was received for longer than [`MAX_SILENCE`], or the last
-/// connection was lost before its first response, although the broker had responded before.
+/// Whether the connection to `broker` may be dead, so that a message sent on it could be lost. That is the
+/// case if nothing was received for longer than [`IDLE_BEFORE_PROBE`], or if the last connection closed
+/// before its first response although the broker had responded earlier.
 pub(crate) fn is_doubtful(transport: &Transport, broker: &Peer) -> bool {
     transport.needs_check(broker, MAX_SILENCE)
 }
 
-/// Checks a doubtful connection with a probe. Without a response by `deadline`, the next request opens another one.
+/// Checks a doubtful connection with a probe. Without a response by `deadline`, the next request opens a new
+/// connection.
 pub(crate) fn check_connection<'a>(
     transport: &'a Transport,
     broker: &'a Peer,
@@ -36,23 +38,27 @@ pub(crate) fn check_connection<'a>(
     })
 }
 
-/// The options of a request that does not wait behind messages. It waits for its turn, since a client may have more groups than control
-/// requests at a time.
+/// The options for a control request, which does not queue behind messages. It waits for admission, since a
+/// client may have more groups than the control class has capacity.
 pub(crate) fn control_options() -> CallOptions {
     let mut options = until_silence();
     options.class = Class::Control;
     options
 }
 
-/// The options of a probe. It does not wait for its turn, since that time would count against the broker.
+/// The options for a probe. It does not wait for admission, since that time would count against the broker.
 pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
-    // A slow broker may miss the short deadline. It keeps its connection, with which members would lose their registration.
+    // A slow broker may miss the short deadline. Only retire its connection after the usual silence limit
+    // (5 s), because group members would lose their registration with it.
     options.suspend = time_limit::MAX_SILENCE.saturating_sub(deadline.budget());
     options.class = Class::Control;
     options
 }
 
-/// How long a connection may be silent before it counts as doubtful. The shortest idle limits of load balancers in common use are 50 s
-/// (examples of HAProxy) and 60 s (AWS, nginx). Heartbeats are answered every 30 s, so only a connection that missed one is silent for longer.
+/// How long a connection may receive nothing before a send probes it first.
+///
+/// Load balancers drop idle connections. The shortest common limits are 50 s (HAProxy's examples) and 60 s
+/// (AWS, nginx). Heartbeat responses arrive every 30 s, so only a connection that missed one reaches this
+/// limit.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(45);

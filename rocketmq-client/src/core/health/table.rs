@@ -1,4 +1,4 @@
-//! The brokers that were unhealthy lately. Pure: time is an argument.
+//! The health state machine for recently unhealthy brokers. Does no I/O, and takes the time as an argument.
 
 use std::{
     sync::{Arc, Weak},
@@ -16,7 +16,8 @@ use crate::{address::broker::BrokerAddress, runtime::time::exponential};
 pub(crate) enum Health {
     #[default]
     Healthy,
-    /// The broker is much slower than another one of the route. That depends on the route, so no table has it.
+    /// The broker is much slower than another broker in the route. This is computed per route, and never
+    /// stored in the table.
     Lagging,
     /// The broker responds, but does not accept messages.
     Degraded,
@@ -34,9 +35,10 @@ pub(crate) enum Health {
 ///    └────────────────▶ Unreachable ──cool-down over──▶ Healthy
 /// ```
 ///
-/// The cool-down grows if a broker becomes unhealthy again soon after ([`cool_down`]). A response ends the first
-/// cool-down at once. It ends a later one only after the duration of the cool-down before it, so that a broker that
-/// keeps failing gets fewer and fewer requests. Every cool-down ends with time, so no broker is excluded for good.
+/// A cool-down is the period in which sends prefer other brokers. It grows if a broker becomes unhealthy
+/// again soon after ([`cool_down`]). A response ends the first cool-down at once. It ends a later one only
+/// after the duration of the cool-down before it, so that a broker that keeps failing gets fewer and fewer
+/// requests. Every cool-down eventually expires, so no broker is excluded for good.
 #[derive(Debug, Default)]
 pub(super) struct HealthTable(Vec<HealthRecord>);
 
@@ -64,7 +66,7 @@ pub(super) struct ProbeTarget {
 }
 
 impl HealthTable {
-    /// Records `evidence` from `now`.
+    /// Records `evidence` observed at `now`.
     pub(super) fn record(&mut self, broker: &BrokerAddress, evidence: Evidence, now: Instant) {
         if let Some(record) = self.find(broker) {
             record.update(evidence, now);
@@ -117,7 +119,7 @@ impl HealthTable {
         Some(due.saturating_duration_since(now))
     }
 
-    /// Removes a broker that is in no route any more.
+    /// Removes a broker that has left all routes.
     pub(super) fn remove(&mut self, broker: &BrokerAddress) {
         self.0.retain(|record| record.broker != *broker);
     }
@@ -170,7 +172,8 @@ impl HealthRecord {
             Evidence::Responded | Evidence::Overtaken => {
                 self.is_probe_requested = false;
                 if now < self.until {
-                    // There may have been no cool-down, if the record is from a thread or runtime with a later time.
+                    // `cool_downs` can be 0 here, if a thread or runtime with a later clock reading created
+                    // the record.
                     self.health = Health::Degraded;
                     self.until =
                         (self.since + cool_down(self.cool_downs.saturating_sub(1))).clamp(now, self.until);
@@ -201,7 +204,7 @@ const MAX_COOL_DOWN: Duration = Duration::from_secs(30);
 /// The minimum cool-down of an unreachable broker after the last request or probe without a response. Probes are more
 /// frequent, so it only matters if they cannot be sent.
 const MIN_UNREACHABLE: Duration = Duration::from_secs(10);
-/// The minimum interval between two probes of a broker.
+/// The minimum interval between two probes of a broker, which limits the extra load on a struggling broker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

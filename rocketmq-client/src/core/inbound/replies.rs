@@ -1,4 +1,4 @@
-//! The replies to the requests of a client.
+//! Matching incoming replies to pending requests by correlation id.
 
 use std::{
     collections::HashMap,
@@ -30,7 +30,7 @@ pub(crate) struct PendingReplies(Arc<ReplyTable>);
 struct ReplyTable {
     /// By correlation id.
     waiters: Mutex<HashMap<String, oneshot::Sender<Reply>>>,
-    /// A counter without other memory that depends on it, hence `Relaxed`.
+    /// The number of replies that matched no request. No other memory depends on it, hence `Relaxed`.
     unexpected: AtomicU64,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct PendingReply {
 }
 
 impl PendingReplies {
-    /// Begins to wait for the reply with this correlation id, which must be unique.
+    /// Registers a waiter for the reply with this correlation id, which must be unique.
     pub(crate) fn expect(&self, correlation_id: &str) -> PendingReply {
         let (sender, receiver) = oneshot::channel();
         self.waiters().insert(correlation_id.to_owned(), sender);
@@ -57,7 +57,7 @@ impl PendingReplies {
         self.0.unexpected.load(Relaxed)
     }
 
-    /// Passes the reply that `broker` has sent with `request` on to the request that waits for it.
+    /// Delivers the reply in `request`, which `broker` pushed, to its waiter.
     pub(in crate::core) fn receive(&self, broker: &Peer, request: &Command) {
         let pushed = match PushReply::decode(request) {
             Ok(pushed) => pushed,
@@ -77,7 +77,7 @@ impl PendingReplies {
     }
 
     fn waiters(&self) -> MutexGuard<'_, HashMap<String, oneshot::Sender<Reply>>> {
-        // Each change is one call on the map.
+        // Every update is a single map operation, so a panic cannot leave the map inconsistent.
         self.0.waiters.lock()
     }
 }
@@ -87,7 +87,7 @@ impl PendingReply {
     pub(crate) async fn received(&mut self) -> Reply {
         match (&mut self.receiver).await {
             Ok(reply) => reply,
-            // The reply made its reader panic.
+            // The sender is only dropped unused if decoding the reply panicked. Let the caller time out.
             Err(_) => pending().await,
         }
     }

@@ -1,4 +1,5 @@
-//! Sends the decisions about transactions: when they end, and when a broker asks.
+//! Sending transaction decisions (commit or rollback), both when the application decides and when a broker
+//! checks.
 
 mod ended;
 
@@ -47,15 +48,15 @@ use crate::{
 /// The state of a transaction, as the application knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionState {
-    /// Its message is to be delivered.
+    /// The transaction committed, so its message should be delivered.
     Commit,
-    /// Its message must never be delivered.
+    /// The transaction rolled back, so its message must never be delivered.
     Rollback,
-    /// It is not decided yet. The broker asks again later.
+    /// The transaction is still undecided. The broker checks again later.
     Unknown,
 }
 
-/// The function of an application that returns the state of a transaction.
+/// The application's callback that returns a transaction's state.
 pub(crate) type CheckFunction =
     Arc<dyn Fn(ReceivedMessage) -> Pin<Box<dyn Future<Output = TransactionState> + Send>> + Send + Sync>;
 
@@ -66,13 +67,13 @@ pub(crate) struct TransactionChecker {
     pub(crate) routes: Routes,
     pub(crate) log: FailureLogger,
     pub(crate) trace: Option<Arc<MessageTrace>>,
-    /// Decides those that the producer has not ended itself.
+    /// The callback for transactions whose decision the producer does not remember.
     pub(crate) check: Option<CheckFunction>,
     pub(crate) decisions: Decisions,
 }
 
-/// A transaction that its producer has begun, and has neither ended nor dropped. Checks about it get no answer: the application is still
-/// working on it, so its checker would find nothing in the database.
+/// A transaction that its producer has begun, and has not yet committed, rolled back or dropped. Checks for
+/// it are ignored: the application is still working on it, so its checker would find nothing in the database.
 pub(crate) struct OpenTransaction {
     checker: Arc<TransactionChecker>,
     message_id: Arc<str>,
@@ -94,13 +95,14 @@ pub(crate) struct Decisions {
     changed: Notify,
 }
 
-/// The checkers of a client. Cheap to clone. A checker ends with its producer.
+/// The checkers of a client. Cheap to clone. A checker is dropped with its producer.
 #[derive(Clone)]
 pub(crate) struct TransactionCheckers {
     checkers: Arc<Mutex<Vec<Weak<TransactionChecker>>>>,
-    /// Has a permit for each byte of the bodies that are being checked. The transport limits only their compressed size.
+    /// Bounds the memory of running checks, with one permit per decompressed body byte. The transport limits
+    /// only the compressed size.
     room: Arc<Semaphore>,
-    /// Held by the one check that has decompressed its body and has no room for it yet.
+    /// Held by the one check that has decompressed its body and is waiting for capacity.
     decoding: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -135,13 +137,14 @@ impl TransactionCheckers {
 
     async fn decide(&self, broker: &Peer, request: &Command) -> Result<(), String> {
         let header = CheckTransaction::with_real_topic(request).map_err(|error| error.to_string())?;
-        // Before the decisions: a transaction gets its decision before it ceases to be open, so it is found in one of the two.
+        // Check this before the decisions. A decision is recorded before its transaction stops being open, so
+        // this order cannot miss both.
         let is_open = self.all().iter().any(|checker| checker.open().contains(&*header.message_id));
         let remembered = self.all().into_iter().find_map(|checker| {
             let decision = checker.ended().decision(&header.message_id)?;
             Some((checker, decision))
         });
-        // In boxes, so that checks are small while they wait.
+        // The futures are boxed to keep waiting checks small.
         if let Some((checker, decision)) = remembered {
             boxed(checker.repeat(broker, header, decision)).await;
             return Ok(());
@@ -175,7 +178,7 @@ impl TransactionCheckers {
         Ok(())
     }
 
-    /// Decodes the message of a check, and waits for room for its body.
+    /// Decodes the message of a check, and waits for capacity for its body.
     async fn read(
         &self,
         header: &CheckTransaction<'_>,
@@ -189,7 +192,7 @@ impl TransactionCheckers {
         Ok((message, self.room.acquire_many(bytes).await.expect("the semaphore is never closed")))
     }
 
-    /// The producers of `group` that have a function, each with that function.
+    /// The producers in `group` that have a check callback, each with its callback.
     fn of_group(&self, group: &str) -> Vec<(CheckFunction, Arc<TransactionChecker>)> {
         let all = self.all().into_iter();
         let of_group =
@@ -210,7 +213,8 @@ impl TransactionChecker {
         OpenTransaction { checker: Arc::clone(self), message_id }
     }
 
-    /// Remembers the end of a transaction. Checks are answered with it from now on, whether or not its request reaches the broker.
+    /// Remembers a transaction's decision. Checks are answered with it from now on, whether or not its
+    /// request reaches the broker.
     pub(crate) fn remember(&self, end: &EndTransaction<'_>) {
         let forgotten = self.ended().add(&end.message_id, end.decision);
         if let Some(forgotten) = forgotten.filter(|count| count.is_power_of_two() && self.check.is_none()) {
@@ -264,7 +268,7 @@ impl TransactionChecker {
         options: CallOptions,
     ) -> Result<(), OperationError> {
         if end.decision == EndTransaction::ROLLBACK && !end.is_checked {
-            // It needs no confirmation: an undecided message is not delivered either.
+            // A rollback needs no confirmation, because an undecided message is not delivered either.
             self.transport.oneway(broker, end.request(Bytes::new()), options).await?;
             return Ok(());
         }
@@ -333,7 +337,7 @@ impl TransactionChecker {
     }
 
     fn open(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
-        // Each change is one call on the set.
+        // Every update is a single set operation, so a panic cannot leave the set inconsistent.
         self.decisions.open.lock()
     }
 
@@ -350,7 +354,8 @@ impl Drop for TransactionChecker {
     }
 }
 
-/// Decisions come in bursts that exceed the limit of control requests. So they count as data, and wait for their turn.
+/// Decisions come in bursts that exceed the limit of control requests. So they count as data, and wait for
+/// admission.
 fn options(timeout: Duration) -> CallOptions {
     let mut options = CallOptions::from(RequestDeadline::after(timeout));
     options.admission = Admission::Wait;
@@ -365,5 +370,5 @@ impl fmt::Debug for TransactionCheckers {
 
 /// The timeout of a decision, as in the Java client. If it is lost, the broker asks again.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
-/// The limit for the bodies that the checkers of a client have at the same time.
+/// The maximum total size of the bodies that a client's checkers hold at once.
 const MAX_CHECKED_BYTES: u32 = 32 << 20;

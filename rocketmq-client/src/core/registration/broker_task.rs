@@ -1,7 +1,9 @@
-//! The task that keeps the registration at one broker as it is desired.
+//! The task that reconciles the client's registration at one broker with the desired state.
 //!
-//! It works in rounds: it unregisters the groups that have ended, and sends a heartbeat if one is needed. No round is cancelled, and one
-//! follows the other, so a heartbeat never overtakes the end of a group. Others change the desired state, and can wait for a round.
+//! The task works in rounds. Each round unregisters the groups that are no longer desired, and sends a
+//! heartbeat if one is needed. Rounds are sequential and never cancelled, so heartbeats and unregistrations
+//! cannot be reordered. Other tasks change the desired state, and can take a ticket to wait for the next
+//! round.
 
 use std::{collections::BTreeSet, future::pending, mem, sync::Arc, time::Duration};
 
@@ -43,7 +45,7 @@ pub(super) struct BrokerHandle {
 #[derive(Debug, Default)]
 pub(super) struct RoundInput {
     pub(super) desired: Desired,
-    /// Whether the client still uses the broker. If not, nothing is worth a new connection.
+    /// Whether the client still uses the broker. If not, unregistering is not worth a new connection.
     pub(super) is_used: bool,
     /// The consumer groups whose members have changed.
     pub(super) changed_groups: BTreeSet<Arc<str>>,
@@ -53,12 +55,12 @@ pub(super) struct RoundInput {
     ticket: u64,
 }
 
-/// How far the task has come. A ticket stands for the first round that began after it was taken.
+/// The task's progress. A ticket is served by the first round that starts after the ticket was taken.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RoundProgress {
     /// The latest ticket whose round has unregistered the groups that had ended, or has failed to.
     pub(super) unregistered: u64,
-    /// Whether the broker has confirmed the end of each of those groups.
+    /// Whether the broker confirmed all of those unregistrations.
     pub(super) is_confirmed: bool,
     /// The latest ticket whose round has ended.
     pub(super) ended: u64,
@@ -111,15 +113,16 @@ pub(super) struct BrokerTask<'a> {
     handle: &'a BrokerHandle,
     registrar: &'a Registrar,
     health: &'a HealthMonitor,
-    /// The groups that the broker may have.
+    /// The groups that may be registered at the broker.
     registered: BTreeSet<ClientGroup>,
     /// What the last heartbeat has registered, and on which connection. `None` if it has failed.
     confirmed: Option<(Desired, PendingRequestOwner)>,
-    /// The connections that have had a heartbeat and have not ended, oldest first.
+    /// The open connections that have carried a heartbeat, oldest first.
     connections: Vec<PendingRequestOwner>,
     last_heartbeat: Instant,
     next_heartbeat: Instant,
-    /// When the broker has probably noticed the end of the last connection that has ended. It forgets where to send replies then.
+    /// When the broker will probably have noticed the most recent disconnect. At that point it forgets where
+    /// to send replies.
     end_noticed_at: Instant,
     pauses: Backoff,
 }
@@ -141,7 +144,7 @@ impl<'a> BrokerTask<'a> {
         }
     }
 
-    /// Runs rounds until one has ended in which no group was desired.
+    /// Runs rounds, and returns after one in which no group was desired.
     pub(super) async fn run(&mut self) {
         loop {
             let input = self.handle.begin_round();
@@ -187,7 +190,8 @@ impl<'a> BrokerTask<'a> {
         has_moved || !confirmed.covers(desired) || Instant::now() >= self.next_heartbeat
     }
 
-    /// Unregisters the groups that are no longer desired. Returns whether none is left at the broker. A later round repeats a failed request.
+    /// Unregisters the groups that are no longer desired. Returns whether none is left at the broker. A later
+    /// round retries a failed request.
     ///
     /// That includes all groups at a broker that is no longer used: it would close the connection when their registration expires.
     async fn unregister_ended(&mut self, input: &RoundInput) -> bool {
@@ -247,7 +251,7 @@ impl<'a> BrokerTask<'a> {
         };
         match connection {
             Some(connection) if !self.connections.contains(&connection) => self.connections.push(connection),
-            // The connection has lasted.
+            // The connection has survived between two heartbeats, so reset the backoff.
             Some(_) if registered.is_ok() => self.pauses.reset(),
             Some(_) | None => {}
         }
@@ -260,7 +264,7 @@ impl<'a> BrokerTask<'a> {
         }
     }
 
-    /// Waits until the next heartbeat is due. The end of a connection brings it forward. Cancel safe.
+    /// Waits until the next heartbeat is due. A disconnect brings it forward. Cancel safe.
     async fn heartbeat_due(&mut self, desired: &Desired) {
         loop {
             let ended = tokio::select! {
@@ -300,11 +304,15 @@ impl<'a> BrokerTask<'a> {
     }
 }
 
-/// The interval of heartbeats. Brokers remove a client after 120 s without one.
+/// The heartbeat interval, as in the Java client. Brokers remove a client after 120 s without a heartbeat.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
-/// The interval while replies are missing. Their consumer may just be absent, and a broker logs each renewal.
+/// The heartbeat interval while replies are missing. It is no shorter because the responder may simply be
+/// absent, and brokers log each re-registration.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// The pauses after a failed heartbeat or a lost connection, if the registration is urgent.
+/// The backoff before the next heartbeat after a failure or a disconnect. It starts short because the broker
+/// cannot send notifications, transaction checks or replies to an unregistered client. A broker that only
+/// receives sends waits for the regular [`INTERVAL`] instead.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-/// A broker handles the end of a connection in a thread of its own, perhaps after the first heartbeat of the next connection.
+/// How long a broker may take to notice a disconnect. It does so on a separate thread, possibly after the
+/// next connection's first heartbeat.
 const TIME_TO_NOTICE: Duration = Duration::from_secs(1);

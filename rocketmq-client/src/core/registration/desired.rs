@@ -12,7 +12,7 @@ use rocketmq_transport::Peer;
 use super::{kept_topics::Purpose, members::ClientMembers, subscriptions::Subscriptions};
 use crate::{cluster::routes::Routes, protocol::heartbeat::ConsumerData};
 
-/// A group of a client. Brokers have producer groups and consumer groups of the same name.
+/// A group of a client. A producer group and a consumer group can have the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ClientGroup {
     Producer(Arc<str>),
@@ -32,7 +32,7 @@ pub(super) struct ClientGroups {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Desired {
     pub(super) groups: Arc<ClientGroups>,
-    /// Whether a consumer reads from the broker, and so has to get its notices.
+    /// Whether a consumer reads from the broker, and so needs its notifications.
     pub(super) is_read: bool,
     /// The producer groups that the broker may ask about transactions, each with the topics.
     pub(super) checked: BTreeSet<(Arc<str>, Arc<str>)>,

@@ -1,4 +1,4 @@
-//! The consumers of a client that are members of a group under an id of their own.
+//! Tracks a client's group consumers, each of which registers under its own client id.
 
 use std::{
     collections::BTreeMap,
@@ -66,7 +66,7 @@ impl GroupMembers {
     }
 
     fn active(&self) -> MutexGuard<'_, MemberTable> {
-        // Each change is one call on the map.
+        // Every update is a single map operation, so a panic cannot leave the map inconsistent.
         let mut members = self.0.lock();
         members.retain(|_, member| member.upgrade().is_some_and(|member| !member.has_ended()));
         members

@@ -1,4 +1,4 @@
-//! The topics whose brokers have to reach a producer, also while it sends nothing.
+//! The topics whose brokers must be able to reach a producer, even while it is idle.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -39,7 +39,7 @@ pub(super) enum Kept {
 }
 
 impl KeptTopics {
-    /// The `topics` that the settings of a producer with a transaction checker name.
+    /// Starts with the `topics` configured on a producer that has a transaction checker.
     pub(super) fn configured(topics: &[Arc<str>]) -> Self {
         let kept = || KeptTopic { purposes: vec![Purpose::Checks], last_use: u64::MAX };
         let topics = topics.iter().map(|topic| (Arc::clone(topic), kept())).collect::<BTreeMap<_, _>>();

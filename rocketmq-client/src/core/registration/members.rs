@@ -17,7 +17,7 @@ pub(crate) struct ClientMember {
     group: Arc<str>,
     /// The operations in progress. Closed when no more are accepted.
     operations: TaskTracker,
-    /// Ends the waits of operations outside of the transport.
+    /// Cancels operations that are waiting outside the transport.
     stop: CancellationToken,
     topics: Arc<Mutex<KeptTopics>>,
 }
@@ -44,7 +44,7 @@ impl ClientMember {
         self.topics.lock()
     }
 
-    /// Whether the brokers of any topic are kept able to reach this producer.
+    /// Whether this producer stays registered with any topic's brokers.
     pub(crate) fn has_topics(&self) -> bool {
         !self.topics().list().is_empty()
     }
@@ -82,7 +82,7 @@ impl ClientMember {
         self.operations.wait().await;
     }
 
-    /// Ends the waits of operations in progress.
+    /// Cancels the waits of operations in progress.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
@@ -113,7 +113,7 @@ impl ClientMembers {
         member
     }
 
-    /// Removes `member`. Returns whether its group has ended: no other member has it, and it was not removed before.
+    /// Removes `member`. Returns whether this call removed the last producer of its group.
     pub(crate) fn leave(&self, member: &ClientMember) -> bool {
         let mut has_ended = false;
         self.0.send_modify(|list| {

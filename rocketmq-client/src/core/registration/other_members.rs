@@ -1,7 +1,8 @@
 //! What a client knows about the other members of its consumer groups.
 //!
-//! Java and Go consumers give each registered member a share of every topic of the group, and each heartbeat removes the topics that it lacks.
-//! Our consumers serve no such share. So they register only in groups without those members. They receive messages in either case.
+//! Java and Go consumers assign every registered member a share of each topic's queues, and a heartbeat
+//! removes any topic that it does not list. POP and pull consumers would leave their share unread, so they
+//! only register in groups without such members. They receive messages whether or not they are registered.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +27,7 @@ pub(crate) struct OtherMembers {
 struct GroupTable {
     /// When a member that takes a share was last seen, at any broker.
     divided: BTreeMap<Arc<str>, Instant>,
-    /// Has only groups of this client.
+    /// Pending membership notifications, for this client's groups only.
     changed: BTreeSet<(Peer, Arc<str>)>,
 }
 

@@ -1,11 +1,13 @@
 //! The requests that register and unregister groups.
 //!
-//! A broker keeps one connection for the replies to each client id (`ProducerManager`). It sets that connection when the id registers a
-//! producer group that is new on the connection. It forgets it when the id unregisters any producer group, and when any connection of the id
-//! ends, also an older one. A group is unregistered by its connection, whichever id the request names.
+//! A broker keeps one connection for the replies to each client id (`ProducerManager`). It sets that
+//! connection when the id registers a producer group that is new on the connection. It forgets it when the id
+//! unregisters any producer group, and when any connection with that id closes, even an older one. A group is
+//! unregistered by its connection, whichever id the request names.
 //!
-//! So a client that expects replies unregisters under another id, and keeps its connection for replies. To set that connection again, it
-//! unregisters a group that serves nothing else, and registers it anew. Neither replies nor checks of transactions are interrupted.
+//! So a client that expects replies unregisters under a different id, which preserves its connection for
+//! replies. To set that connection again, it unregisters and re-registers a dummy group. Neither replies nor
+//! transaction checks are interrupted.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -42,7 +44,8 @@ pub(crate) struct Registrar {
 }
 
 impl Registrar {
-    /// Registers the producer groups, and the consumer groups in which that harms nobody. Returns the connection that has them now.
+    /// Registers the producer groups, and those consumer groups whose other members do not divide the queues.
+    /// Returns the connection on which they are now registered.
     pub(super) fn register<'a>(
         &'a self,
         broker: &'a Peer,
@@ -76,7 +79,8 @@ impl Registrar {
         })
     }
 
-    /// Has `proxy` register the groups that may be asked about transactions at its brokers. The next heartbeat repeats a failed request.
+    /// Makes `proxy` register the groups that may receive transaction checks with its brokers. The next
+    /// heartbeat retries a failed request.
     async fn announce_transactions(&self, proxy: &Peer, desired: &Desired) {
         let namespace = self.routes.namespace();
         let announced = desired.checked.iter().map(|(group, topic)| async move {
@@ -91,7 +95,8 @@ impl Registrar {
 
     /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is known that none does.
     ///
-    /// The proxy fails to list an empty group, so nobody registers there. It would not tell of new members either.
+    /// The proxy returns an error for an empty group, so these consumers never register there. It would not
+    /// notify them of new members either.
     pub(super) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
         let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
         let members = match operation::call(

@@ -39,7 +39,7 @@ pub(crate) struct Subscription {
     sharing: Sharing,
     /// Whether the consumer was closed.
     is_closed: AtomicBool,
-    /// Offsets that an operator has set, and the consumer has not taken yet.
+    /// Offset resets that the consumer has not picked up yet.
     resets: Mutex<BTreeMap<MessageQueue, OffsetReset>>,
     was_reset: Notify,
     created: SystemTime,
@@ -53,7 +53,7 @@ pub(crate) enum Sharing {
     None,
     /// Each message is delivered to one of them.
     PerMessage,
-    /// The same, and a message is delivered after the previous one of its queue was acked.
+    /// Like `PerMessage`, but a message is only delivered after the previous one in its queue is acked.
     InOrder,
 }
 
@@ -83,7 +83,8 @@ impl Subscription {
         self.load.get_or_init(|| Arc::clone(load));
     }
 
-    /// Marks the consumer as closed. Brokers know it until it is dropped, because its messages can still be acked.
+    /// Marks the consumer as closed. It stays registered until it is dropped, because its messages can still
+    /// be acked.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
     }
@@ -153,7 +154,8 @@ impl Subscriptions {
         self.0.subscribe()
     }
 
-    /// What an operator is told of the consumers of `group`, which has its namespace. `None` if there is none.
+    /// The running info that admin tools get for `group`, whose name includes the namespace. `None` if the
+    /// client has no consumer in it.
     pub(crate) fn running_info(&self, group: &str, namespace: &Namespace) -> Option<RunningInfo> {
         let registered = self.consumer_data(namespace).into_values().find(|data| data.group_name == group)?;
         let mut consumers = self.0.borrow().clone();
@@ -165,13 +167,13 @@ impl Subscriptions {
         for (topic, load) in &loads {
             info.status_table.insert(namespace.qualify(topic).into_owned(), load.rates());
         }
-        // To a broker they are one member, so the one that is worst off speaks for all.
+        // The broker sees these consumers as one member, so report the worst load.
         let loads = loads.iter().map(|(_, load)| load);
         loads.max_by_key(|load| (load.is_falling_behind, load.bottleneck.is_cause()))?.add_to(&mut info);
         Some(info)
     }
 
-    /// Each group as a heartbeat has it. The last subscription to a topic counts.
+    /// The heartbeat entry for each group. The last subscription to a topic wins.
     pub(crate) fn consumer_data(&self, namespace: &Namespace) -> BTreeMap<Arc<str>, ConsumerData> {
         let list = self.0.borrow();
         let mut groups: BTreeMap<&Arc<str>, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();

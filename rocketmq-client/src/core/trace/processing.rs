@@ -1,4 +1,4 @@
-//! A message that the application processes, as a trace topic has it.
+//! Trace records for the start and end of a message's processing.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ pub(crate) struct TracedProcessing {
 }
 
 impl TracedProcessing {
-    /// Records that the application begins to process `message`. `None` without a trace topic, for a message with traces, and if the broker
-    /// wants no traces.
+    /// Records that the application begins to process `message`. `None` if tracing is off, if the message is
+    /// itself from the trace topic, or if its broker has disabled traces.
     pub(crate) fn begin(
         trace: Option<&Arc<MessageTrace>>,
         group: &Arc<str>,

@@ -56,7 +56,7 @@ pub(crate) struct TransactionTrace<'a> {
 pub(super) struct ProcessingTrace {
     group: Arc<str>,
     message: ReceivedMessage,
-    /// The same in both records.
+    /// The id that links the two records.
     id: String,
     began: SystemTime,
 }
@@ -114,7 +114,8 @@ impl From<TransactionTrace<'_>> for TraceRecord {
 }
 
 impl ProcessingTrace {
-    /// Begins to process `message`. Returns the first record, too. `None` if its broker wants no traces.
+    /// Starts tracing the processing of `message`, and returns the `SubBefore` record too. `None` if the
+    /// broker has disabled traces.
     pub(super) fn begin(group: &Arc<str>, message: &ReceivedMessage) -> Option<(Self, TraceRecord)> {
         if message.property(properties::TRACE_ON) == Some("false") {
             return None;
@@ -135,7 +136,7 @@ impl ProcessingTrace {
         Some((trace, record))
     }
 
-    /// The record of the end.
+    /// The `SubAfter` record.
     pub(super) fn end(&self, is_success: bool) -> TraceRecord {
         let now = wall_clock();
         let text = encode([
@@ -188,11 +189,11 @@ const FIELD_END: char = '\u{1}';
 const RECORD_END: char = '\u{2}';
 /// What Java writes for a tag or keys that a message does not have.
 const NULL: &str = "null";
-// Positions in `MessageType`.
+// Ordinals of Java's `MessageType`.
 const NORMAL_MESSAGE: u8 = 0;
 const HALF_MESSAGE: u8 = 1;
 const COMMITTED_MESSAGE: u8 = 2;
 const DELAYED_MESSAGE: u8 = 3;
-// Positions in `ConsumeReturnType`.
+// Ordinals of Java's `ConsumeReturnType`.
 const CONSUMED: u8 = 0;
 const NOT_CONSUMED: u8 = 4;

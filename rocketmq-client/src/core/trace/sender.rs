@@ -36,10 +36,10 @@ use crate::{
     },
 };
 
-/// Sends records to a trace topic in the background, several in a message.
+/// Sends records to a trace topic in the background, batching several into each message.
 ///
-/// It never delays the operations that it records. Up to [`MAX_WAITING`] records wait. Others, and those that cannot be sent, are dropped,
-/// counted and logged.
+/// It never delays the operations that it records. Up to [`MAX_WAITING`] records are queued. Further records,
+/// and those that cannot be sent, are dropped, counted and logged.
 #[derive(Debug)]
 pub(crate) struct MessageTrace {
     topic: Arc<str>,
@@ -49,9 +49,9 @@ pub(crate) struct MessageTrace {
     task: RestartableTask,
     keys: UniqueKeys,
     waiting: Mutex<Vec<TraceRecord>>,
-    /// Notified when the first record waits.
+    /// Notified when the queue becomes non-empty.
     arrived: Notify,
-    /// Notified when the records of a message wait.
+    /// Notified when enough records are queued to fill a message.
     is_full: Notify,
     dropped: AtomicU64,
     /// Held while records are sent.
@@ -112,7 +112,7 @@ impl MessageTrace {
             if self.waiting.lock().is_empty() && self.dropped.load(Relaxed) == 0 {
                 self.arrived.notified().await;
             }
-            // Others join meanwhile.
+            // Linger, so that more records can join the batch.
             let _ = timeout(MAX_DELAY, self.is_full.notified()).await;
             let sending = self.sending.lock().await;
             let is_sent = self.send_waiting().await;
@@ -120,7 +120,7 @@ impl MessageTrace {
                 next_log = Instant::now() + PAUSE;
             }
             drop(sending);
-            // A pause after a mere overflow would cause the next one.
+            // Only back off after a failed send. Pausing after an overflow would cause another overflow.
             if !is_sent {
                 sleep(PAUSE).await;
             }
@@ -140,7 +140,8 @@ impl MessageTrace {
     fn send_waiting(&self) -> BoxFuture<'_, bool> {
         boxed(async move {
             let mut waiting = mem::take(&mut *self.waiting.lock());
-            // They count as dropped until they are sent, also if this future is dropped.
+            // Count the records as dropped until they are sent, so that the count is right if this future is
+            // cancelled.
             self.dropped.fetch_add(waiting.len() as u64, Relaxed);
             while !waiting.is_empty() {
                 let rest = waiting.split_off(count_of_next(&waiting));
@@ -229,7 +230,7 @@ fn count_of_next(waiting: &[TraceRecord]) -> usize {
 
 /// The producer group of the messages with traces (`TraceConstants.GROUP_NAME_PREFIX`).
 const GROUP: &str = "_INNER_TRACE_PRODUCER";
-/// How many records wait at most. The same as in Java.
+/// The queue's capacity, the same as in Java.
 const MAX_WAITING: usize = 2_048;
 /// The maximum number of records in a message.
 const MAX_RECORDS: usize = 100;
@@ -237,9 +238,9 @@ const MAX_RECORDS: usize = 100;
 const MAX_BYTES: usize = 128_000;
 /// The maximum size of their keys in bytes, which are a property of the message.
 const MAX_KEY_BYTES: usize = 30_000;
-/// How long a record waits for others.
+/// How long a record lingers, so that several records share one message.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The pause after a failed send, and between two log lines.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The maximum number of requests for a message.
+/// The maximum number of send attempts per trace message.
 const MAX_ATTEMPTS: usize = 3;

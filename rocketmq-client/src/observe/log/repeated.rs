@@ -1,4 +1,4 @@
-//! Failures that repeat as long as their cause lasts.
+//! Rate-limiting the log lines for failures that recur as long as their cause lasts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::runtime::sync::Mutex;
 pub(super) struct LoggedBrokers(Mutex<BTreeMap<Box<str>, Instant>>);
 
 impl LoggedBrokers {
-    /// Whether a failure at `broker` gets a line. Then the next ones get none for [`INTERVAL`].
+    /// Whether to log a failure at `broker`. Returns true at most once per [`INTERVAL`].
     pub(super) fn is_due(&self, broker: &str, now: Instant) -> bool {
         let mut logged = self.0.lock();
         logged.retain(|_, written| now.saturating_duration_since(*written) < INTERVAL);

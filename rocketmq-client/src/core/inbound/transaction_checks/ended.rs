@@ -1,4 +1,4 @@
-//! The transactions that a producer has ended recently, from which it answers checks.
+//! A producer's recent commits and rollbacks, from which it answers transaction checks.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,9 +15,10 @@ use crate::protocol::produce::end_transaction::EndTransaction;
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnconfirmedCommits {
-    /// Their number, including all that the producer has forgotten at its limit of 65,536.
+    /// The number of unconfirmed commits, including any that the producer has forgotten. It remembers at most
+    /// 65,536.
     pub count: usize,
-    /// The ids of the messages that it remembers, oldest first.
+    /// The message ids of the remembered commits, oldest first.
     pub message_ids: Vec<String>,
 }
 
@@ -64,7 +65,8 @@ pub(super) struct EndedTransactions {
     decisions: HashMap<Arc<str>, EndedEntry>,
     /// The ids of unconfirmed commits, by the number of their entry.
     unconfirmed: BTreeMap<u64, Arc<str>>,
-    /// The same for rollbacks and confirmed commits. A broker still asks about one if it has lost the end in a crash.
+    /// The ids of rollbacks and confirmed commits, by entry number. A broker still checks these if it lost
+    /// the decision in a crash.
     settled: BTreeMap<u64, Arc<str>>,
     next_number: u64,
     /// The number of unconfirmed commits that were removed at the limit.
@@ -131,11 +133,13 @@ impl EndedTransactions {
     }
 }
 
-/// Behind a proxy, a minute of 1,000 commits a second.
+/// Enough for a minute at 1,000 commits per second behind a proxy, where only a broker's check confirms a
+/// commit.
 const MAX_UNCONFIRMED: usize = 65_536;
-/// Brokers of version 5 record the end of a transaction up to 3 s later, and may ask about it until then.
+/// How many finished transactions are remembered. 5.x brokers record a decision up to 3 s late, and may check
+/// the transaction until then.
 const MAX_SETTLED: usize = 8_192;
-/// The number of ids in a text.
+/// The maximum number of ids in the error message.
 const MAX_LISTED: usize = 20;
 
 #[cfg(test)]
