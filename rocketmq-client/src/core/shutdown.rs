@@ -11,7 +11,7 @@ use tokio::{sync::OnceCell, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
 use super::registration::members::ClientMember;
-use crate::runtime::{sync::Mutex, time::until};
+use crate::runtime::{sync::Mutex, tasks::STOP_LIMIT, time::until};
 
 /// The result of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -171,3 +171,4 @@ const MAX_RETURN_TIME: Duration = Duration::from_millis(500);
 /// How far a shutdown may overrun its deadline before it is cut short. It covers the final waits for the
 /// client's tasks ([`STOP_LIMIT`]) and then the transport's.
 const GRACE: Duration = Duration::from_millis(300);
+const _: () = assert!(GRACE.as_millis() > STOP_LIMIT.as_millis());

@@ -242,9 +242,9 @@ impl QueueReader {
         let peer = peer.clone();
         self.client.tasks.spawn(async move {
             if is_proxy {
-                drop(timeout_at(sent + PROXY_HOLD, ended).await);
-            } else if timeout(MAX_HOLD, ended).await.is_err() {
-                let limit_ms = MAX_HOLD.as_millis();
+                drop(timeout_at(sent + PROXY_RESPONSE_WAIT, ended).await);
+            } else if timeout(LATE_RESPONSE_WAIT, ended).await.is_err() {
+                let limit_ms = LATE_RESPONSE_WAIT.as_millis();
                 tracing::warn!(%peer, %limit_ms, "a read has had no response; its permit is released");
             }
             drop(permit);
@@ -279,7 +279,7 @@ impl QueueReader {
 /// How long an abandoned request keeps its permit while it waits for a late response. Keeping the permit
 /// stops reads from piling up at a stalled broker. The limit stops a lost response from blocking the queue
 /// forever.
-const MAX_HOLD: Duration = Duration::from_secs(30);
+const LATE_RESPONSE_WAIT: Duration = Duration::from_secs(30);
 /// Replaces [`LATE_RESPONSE_WAIT`] at a proxy, measured from the start of the request. A proxy gives up on
 /// its broker after 3 s and then never responds, so a longer wait is pointless.
-const PROXY_HOLD: Duration = Duration::from_secs(5);
+const PROXY_RESPONSE_WAIT: Duration = Duration::from_secs(5);

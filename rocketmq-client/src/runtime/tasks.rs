@@ -200,4 +200,4 @@ impl Drop for Running {
 }
 
 /// How long [`BackgroundTasks::stop`] waits. A task needs one poll to end.
-const STOP_LIMIT: Duration = Duration::from_millis(100);
+pub(crate) const STOP_LIMIT: Duration = Duration::from_millis(100);

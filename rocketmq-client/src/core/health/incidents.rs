@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use rocketmq_transport::{Code, Stage, TransportError, TransportErrorKind};
 use tokio::time::Instant;
 
+use super::table::MAX_COOL_DOWN;
 use crate::{address::broker::BrokerAddress, cluster::latency::SLOW};
 
 /// What is wrong with a broker.
@@ -114,7 +115,7 @@ impl Incidents {
 
 /// How long a broker must be free of faults before its incident can end. It is twice the longest cool-down,
 /// so that a broker that is still failing gets tried, and fails, within this time.
-const CALM: Duration = Duration::from_secs(60);
+const CALM: Duration = MAX_COOL_DOWN.saturating_mul(2);
 /// How long after its last fault an incident is forgotten, without logging a recovery.
 const MAX_AGE: Duration = Duration::from_secs(3_600);
 /// Bounds an incident's memory and log lines, since a peer can keep responding with new status codes.

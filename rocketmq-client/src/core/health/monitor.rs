@@ -22,7 +22,7 @@ use super::{
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
-        latency::{BrokerLatency, LatencyTable},
+        latency::{BrokerLatency, LatencyTable, SLOW},
         routes::{PublishRoute, Routes},
     },
     error::operation::OperationError,
@@ -319,3 +319,4 @@ impl HealthMonitor {
 
 /// The timeout of a probe. It exceeds [`SLOW`], so that a probe that times out is conclusive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const _: () = assert!(PROBE_TIMEOUT.as_millis() > SLOW.as_millis());

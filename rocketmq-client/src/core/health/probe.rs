@@ -23,7 +23,7 @@ pub(crate) fn probe<'a>(
 /// case if nothing was received for longer than [`IDLE_BEFORE_PROBE`], or if the last connection closed
 /// before its first response although the broker had responded earlier.
 pub(crate) fn is_doubtful(transport: &Transport, broker: &Peer) -> bool {
-    transport.needs_check(broker, MAX_SILENCE)
+    transport.needs_check(broker, IDLE_BEFORE_PROBE)
 }
 
 /// Checks a doubtful connection with a probe. Without a response by `deadline`, the next request opens a new
@@ -34,7 +34,7 @@ pub(crate) fn check_connection<'a>(
     deadline: RequestDeadline,
 ) -> BoxFuture<'a, ()> {
     boxed(async move {
-        transport.check_connection(broker, probe_request(), MAX_SILENCE, deadline).await;
+        transport.check_connection(broker, probe_request(), IDLE_BEFORE_PROBE, deadline).await;
     })
 }
 
@@ -61,4 +61,5 @@ pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
 /// Load balancers drop idle connections. The shortest common limits are 50 s (HAProxy's examples) and 60 s
 /// (AWS, nginx). Heartbeat responses arrive every 30 s, so only a connection that missed one reaches this
 /// limit.
-pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(45);
+pub(crate) const IDLE_BEFORE_PROBE: Duration = Duration::from_secs(45);
+pub(crate) const MAX_SILENCE: Duration = IDLE_BEFORE_PROBE;

@@ -199,13 +199,17 @@ fn cool_down(nth: u32) -> Duration {
     if nth == 0 { Duration::ZERO } else { exponential(MIN_COOL_DOWN, nth).min(MAX_COOL_DOWN) }
 }
 
+/// The first cool-down. It is short, so that a briefly overloaded broker soon gets its share again.
 const MIN_COOL_DOWN: Duration = Duration::from_secs(2);
-const MAX_COOL_DOWN: Duration = Duration::from_secs(30);
+/// The longest cool-down, which bounds how long sends avoid a broker that has recovered.
+pub(super) const MAX_COOL_DOWN: Duration = Duration::from_secs(30);
 /// The minimum cool-down of an unreachable broker after the last request or probe without a response. Probes are more
 /// frequent, so it only matters if they cannot be sent.
 const MIN_UNREACHABLE: Duration = Duration::from_secs(10);
 /// The minimum interval between two probes of a broker, which limits the extra load on a struggling broker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+// Failed probes must renew an unreachable broker's cool-down before it expires.
+const _: () = assert!(PROBE_INTERVAL.as_millis() < MIN_UNREACHABLE.as_millis());
 
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ use super::{
     registrar::Registrar,
 };
 use crate::{
-    core::health::HealthMonitor,
+    core::health::{HealthMonitor, probe::IDLE_BEFORE_PROBE},
     error::operation::OperationError,
     protocol::status::is_rejection,
     runtime::{
@@ -306,6 +306,8 @@ impl<'a> BrokerTask<'a> {
 
 /// The heartbeat interval, as in the Java client. Brokers remove a client after 120 s without a heartbeat.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
+// Heartbeats must keep a healthy connection from looking idle, or sends would probe it needlessly.
+const _: () = assert!(INTERVAL.as_millis() < IDLE_BEFORE_PROBE.as_millis());
 /// The heartbeat interval while replies are missing. It is no shorter because the responder may simply be
 /// absent, and brokers log each re-registration.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
