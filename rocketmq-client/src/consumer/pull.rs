@@ -1,4 +1,6 @@
-//! Receiving the messages of queues from an offset on.
+//! The pull consumer, which reads queues by offset and takes no part in rebalancing.
+//!
+//! This file contains the public handle and the shutdown. [`background`] assigns the queues, and the [fetch engine](super::fetch) pulls, buffers and commits.
 
 mod background;
 mod builder;
@@ -42,17 +44,13 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Receives the messages of queues in the order of their offsets, from brokers of version 4.9 or later. A handle is cheap to clone.
+/// A consumer that reads queues in offset order. It works with brokers of version 4.9 or later, and is cheap to clone.
 ///
-/// The consumer begins each queue at the offset that its group has committed. It keeps the offsets itself, and commits them every
-/// [`PullConsumerBuilder::commit_interval`]. The committed offset is that of the first message that is not acked. So each message is received again
-/// after a restart unless it was acked and the offset was committed.
+/// Each queue starts at the group's committed offset. The consumer tracks its offsets locally and commits them every [`PullConsumerBuilder::commit_interval`]. It commits the offset of the first unacknowledged message, so delivery is at least once: after a restart, a message is redelivered unless it was acked and an offset past it was committed.
 ///
-/// Messages are requested before the application receives them, up to [`PullConsumerBuilder::max_buffered`]. A message that cannot be read is skipped,
-/// see [`PullConsumerBuilder::on_unreadable`].
+/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. It skips messages that cannot be decoded; see [`PullConsumerBuilder::on_unreadable`].
 ///
-/// Dropping the last handle ends the requests, and commits the offsets in the background. At the end of a process, [`shutdown`](Self::shutdown) waits
-/// for that.
+/// Dropping the last handle stops fetching and commits the offsets in the background. Call [`shutdown`](Self::shutdown) before the process exits to wait for that commit.
 ///
 /// # Examples
 ///
@@ -76,6 +74,7 @@ use crate::{
 #[derive(Clone)]
 pub struct PullConsumer(Arc<PullConsumerState>);
 
+/// Shared by the handles only, not by the tasks, so that dropping the last handle closes the consumer.
 struct PullConsumerState {
     shared: Arc<PullShared>,
 }
@@ -84,39 +83,36 @@ struct PullConsumerState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PullShutdownReport {
-    /// The messages of all calls of [`run`](PullConsumer::run) since the consumer was built. One is `acked` if it was finished before the last
-    /// commit, and `unconfirmed` if later. Those that were `stopped` are received again.
+    /// The outcomes of all [`run`](PullConsumer::run) calls since the consumer was built. A message counts as `acked` if it was finished before the last commit, and as `unconfirmed` if it was finished later. Messages counted as `stopped` will be redelivered.
     pub processed: ConsumerReport,
-    /// Messages that this consumer has moved to the dead letters.
+    /// The number of messages that this consumer moved to the dead-letter queue.
     pub dead_letters: u64,
-    /// Queues whose offset is committed. Brokers save offsets every 5 s, so one that is killed right afterwards can still lose them.
+    /// The number of queues whose offset is committed. Brokers persist offsets every 5 s, so a broker that is killed right after the commit can still lose it.
     pub committed: usize,
-    /// Queues whose offset may not be committed, because their broker has not confirmed it in time. Messages that were acked may be received
-    /// again.
+    /// The number of queues whose broker did not confirm the commit in time. Acked messages from these queues may be redelivered.
     pub uncommitted: usize,
-    /// Queues whose position was not found, for example because their broker has not responded. No offset was committed for them.
+    /// The number of queues whose start offset was never determined, for example because their broker did not respond. No offset was committed for them.
     pub unpositioned: usize,
-    /// Messages that were received and not acked. They are received again.
+    /// The number of messages that were received but not acked. They will be redelivered.
     pub unacked: u64,
-    /// Messages that were acked, and are received again because they come after one that was not.
+    /// The number of acked messages that will be redelivered because they follow an unacked message.
     pub repeated: u64,
-    /// Messages that were skipped because they cannot be read, see [`PullConsumerBuilder::on_unreadable`].
+    /// The number of messages skipped because they could not be decoded. See [`PullConsumerBuilder::on_unreadable`].
     pub unreadable: u64,
-    /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
-    /// has skipped.
+    /// The number of messages that the broker deleted before they were pulled, plus any later messages skipped because of [`InvalidOffset::Latest`](crate::InvalidOffset::Latest).
     pub skipped: u64,
-    /// How often a queue had lost its last messages, as after a failover. If that happened before the start of the consumer, it has missed the
-    /// messages that took their offsets until then.
+    /// How many times a queue was found to have lost its newest messages, for example after a failover.
+    ///
+    /// New messages reuse the lost offsets. If the loss happened before the consumer started, the consumer may have missed the messages that were stored at those offsets in the meantime.
     pub truncated: u64,
 }
 
 impl PullConsumerBuilder {
-    /// Checks the settings and creates the consumer. No message is requested before [`PullConsumer::start`] or the first
-    /// [`PullConsumer::receive`].
+    /// Validates the settings and creates the consumer. No messages are fetched until [`PullConsumer::start`] or the first [`PullConsumer::receive`].
     ///
     /// # Errors
     ///
-    /// The first invalid setting.
+    /// Returns a [`BuildError`] for the first invalid setting.
     pub fn build(self) -> Result<PullConsumer, BuildError> {
         self.check()?;
         let Self { client, settings, fetch, queues } = self;
@@ -131,20 +127,19 @@ impl PullConsumerBuilder {
 }
 
 impl PullConsumer {
-    /// Begins to request messages, and waits until each queue that is not paused has its position. So every message that is sent afterwards is
-    /// received.
+    /// Starts fetching, and waits until the start offset of every unpaused queue is known. Every message sent after this method returns will be received.
     ///
-    /// The call is optional: the first [`receive`](Self::receive) begins the requests as well.
+    /// Calling it is optional: the first [`receive`](Self::receive) also starts the consumer.
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
-    /// The consumer can be used after an error, and the method can be called again.
+    /// A [permanent](ReceiveError::is_permanent) error is returned immediately. Any other error is returned after 10 s, even if it affects only one broker. With `wait_for_topic`, a missing topic is also reported after 10 s. Slow responses alone do not cause an error. A closed consumer returns [`ReceiveError::Closed`].
+    ///
+    /// An error does not close the consumer, and this method can be called again.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// Cancel safe: the consumer keeps starting in the background.
     pub async fn start(&self) -> Result<(), ReceiveError> {
         self.ensure_running();
         let fetcher = self.fetcher();
@@ -156,7 +151,7 @@ impl PullConsumer {
         }
     }
 
-    /// Returns the state of the consumer, and which name servers and brokers cannot be asked for messages at the moment.
+    /// Returns the consumer's state, including the name servers and brokers that are currently unavailable.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
         let is_closed = self.fetcher().closing.is_cancelled();
@@ -171,9 +166,9 @@ impl PullConsumer {
     ///
     /// # Errors
     ///
-    /// The topic or a queue does not exist, all brokers refuse to deliver messages, or a queue does not have the offset and the consumer has
-    /// [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The consumer continues with the other queues: a later call can succeed. Failures that are not
-    /// [permanent](ReceiveError::is_permanent) are no errors of this call. They are logged, and [`status`](Self::status) has them.
+    /// Fails if the topic or a queue does not exist, if all brokers refuse to deliver messages, or if an offset is out of range and [`InvalidOffset::Fail`](crate::InvalidOffset::Fail) is set. The consumer keeps reading the other queues, so a later call can succeed. A closed consumer returns [`ReceiveError::Closed`].
+    ///
+    /// Failures that are not [permanent](ReceiveError::is_permanent) are not returned. They are logged, and reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -182,17 +177,15 @@ impl PullConsumer {
         receive(&self.source()).await.map(PulledMessage)
     }
 
-    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
     ///
-    /// A batch ends once its bodies have [`PullConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
-    /// body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
+    /// A batch is also complete once its decompressed bodies reach [`PullConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// The messages of each queue are in order. They can be of several queues, unless the consumer is [ordered](PullConsumerBuilder::ordered).
-    /// Each one is acked by itself.
+    /// Messages from the same queue are in offset order. A batch can span several queues, unless the consumer is [ordered](PullConsumerBuilder::ordered). Each message must be acked individually.
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    /// The same as [`receive`](Self::receive). An error that occurs after the first message is left for the next call.
     ///
     /// # Cancel safety
     ///
@@ -201,14 +194,13 @@ impl PullConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message, waits up to `wait` for the batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. Messages of a queue that is moved or paused meanwhile leave it again. In an ordered
-    /// consumer, it does not wait for new messages while another queue has a backlog.
+    /// A batch may be larger than `max_buffered`. If a queue is repositioned or paused during the wait, its messages are removed from the batch. An ordered consumer does not wait for new messages while another queue has a backlog.
     ///
     /// # Errors
     ///
-    /// As for [`receive_batch`](Self::receive_batch).
+    /// The same as [`receive_batch`](Self::receive_batch).
     ///
     /// # Cancel safety
     ///
@@ -223,7 +215,7 @@ impl PullConsumer {
         Ok(batch.into_iter().map(PulledMessage).collect())
     }
 
-    /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
     ///
     /// # Cancel safety
     ///
@@ -236,22 +228,19 @@ impl PullConsumer {
         })
     }
 
-    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    /// Calls the handler `process` for each message, with up to `concurrency` messages in progress, until the consumer is closed.
     ///
-    /// A message is acked when its future returns `Ok`. An error, a panic or the [`PullConsumerBuilder::process_timeout`] is logged as by
-    /// [`PopConsumer::run`](crate::PopConsumer::run). The message is then repeated after the [`PullConsumerBuilder::retry_delays`], unless a
-    /// [`HandlerError`](crate::HandlerError) chooses otherwise. It holds the offset of its queue meanwhile, and later messages overtake it unless
-    /// the consumer is [ordered](PullConsumerBuilder::ordered).
+    /// A message is acked when its handler returns `Ok`. If the handler returns an error, panics or exceeds [`PullConsumerBuilder::process_timeout`], the failure is logged as in [`PopConsumer::run`](crate::PopConsumer::run). The message is then retried according to [`PullConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) selects another action. In the meantime it holds back its queue's committed offset, and later messages overtake it unless the consumer is [ordered](PullConsumerBuilder::ordered).
     ///
-    /// Futures run as in [`GroupConsumer::run`](crate::GroupConsumer::run), so they should not block their thread.
+    /// Handlers run as in [`GroupConsumer::run`](crate::GroupConsumer::run), so they should not block their thread.
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error.
+    /// Returns the errors of [`receive`](Self::receive), after the messages in progress have finished. Closing the consumer is not an error.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the messages in progress are stopped, and delivered again.
+    /// If the future is dropped, running handlers are cancelled and their messages are redelivered.
     pub async fn run<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -264,14 +253,17 @@ impl PullConsumer {
         run(&self.source(), concurrency, process).await
     }
 
-    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    /// Like [`run`](Self::run), but processes batches, up to `concurrency` at a time. Batches are collected as in [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
-    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
+    /// A failed batch is [split and retried](crate::MessageConsumer::run_batches), so that only a bad message reaches the dead-letter queue. The handler can also [specify which messages failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
-    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    /// The same as [`run`](Self::run).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, running handlers are cancelled and their messages are redelivered.
     #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
     pub async fn run_batches<F, E>(
         &self,
@@ -295,6 +287,7 @@ impl PullConsumer {
         FetchSource { fetcher: self.fetcher(), ensure_running: || self.ensure_running() }
     }
 
+    /// Starts the main task, or restarts it if its runtime has shut down. Does nothing after the close.
     fn ensure_running(&self) {
         let fetcher = self.fetcher();
         if !fetcher.task.is_running() && !fetcher.closing.is_cancelled() {
@@ -306,7 +299,7 @@ impl PullConsumer {
         }
     }
 
-    /// Returns the message that has waited longest for its ack. While it does, the committed offset of its queue stands still.
+    /// Returns the message that has been waiting longest for its ack, if any. Its queue's committed offset cannot advance past it.
     #[must_use]
     pub fn oldest_unacked(&self) -> Option<UnackedMessage> {
         first_unacked(self.fetcher())
@@ -315,41 +308,39 @@ impl PullConsumer {
             .max_by_key(|message| message.age)
     }
 
-    /// Commits the offsets that have changed, or whose broker could not be reached since their last commit, and returns the results for their
-    /// queues.
+    /// Commits offsets now, and returns a result for each queue in the commit.
     ///
-    /// The consumer does the same at intervals. [`OffsetResults::into_complete`] fails if one of the queues has failed; its offset is then part of
-    /// the next commit.
+    /// A queue is included if its offset has changed, or if its broker was unreachable at some point since the last commit. The consumer also does this periodically in the background.
+    ///
+    /// [`OffsetResults::into_complete`] returns an error if the commit failed for any queue. That queue's offset is included in the next commit.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, some of the offsets may be committed. The next commit repeats them.
+    /// If the future is dropped, some of the offsets may already be committed. The next commit resends them.
     pub async fn commit(&self) -> OffsetResults<()> {
         commit::commit_changed(self.fetcher()).await
     }
 
-    /// Continues each of `queues` at `position`.
+    /// Moves the read position of each of `queues` to `position`.
     ///
-    /// Messages from before the seek are no longer returned, and acks of them have no effect. The next commit has the new offset. Before the first
-    /// [`receive`](Self::receive), this sets where the queues begin. Queues of other consumers are not affected.
+    /// Messages fetched before the seek are discarded, and acking a message received before the seek has no effect. The next commit stores the new offset. Before the first [`receive`](Self::receive), a seek sets where the queues start. Other consumers are not affected.
     pub fn seek(&self, queues: impl IntoIterator<Item = MessageQueue>, position: QueuePosition) {
         for queue in queues {
             self.fetcher().update(|buffer| buffer.move_queue(queue, Move::Seek(position), Instant::now()));
         }
     }
 
-    /// Stops receiving messages of `queues` until [`resume`](Self::resume). Those in the buffer stay there. Messages that were received can
-    /// still be acked.
+    /// Stops delivering messages from `queues` until [`resume`](Self::resume) is called. Buffered messages are kept, and messages that were already received can still be acked.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.fetcher().set_paused(queues, true);
     }
 
-    /// Continues to receive messages of `queues` after [`pause`](Self::pause).
+    /// Resumes delivery from `queues` after [`pause`](Self::pause).
     pub fn resume(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.fetcher().set_paused(queues, false);
     }
 
-    /// [Pauses](Self::pause) every queue, also those that are added later.
+    /// [Pauses](Self::pause) all queues, including queues that are added later.
     pub fn pause_all(&self) {
         self.fetcher().update(|buffer| buffer.set_all_paused(true));
     }
@@ -359,17 +350,16 @@ impl PullConsumer {
         self.fetcher().update(|buffer| buffer.set_all_paused(false));
     }
 
-    /// Ends all requests for messages, and commits the offsets in the background. Calls of [`receive`](Self::receive) then fail as closed. Handlers
-    /// in progress are finished and committed. Messages from `receive` that are acked later are only committed by [`commit`](Self::commit) and
-    /// by a shutdown.
+    /// Stops fetching, and commits the offsets in the background. [`receive`](Self::receive) then returns [`ReceiveError::Closed`].
+    ///
+    /// Running handlers are allowed to finish, and their results are committed. If a message from `receive` is acked after the close, only [`commit`](Self::commit) or a shutdown commits it.
     pub fn close(&self) {
         self.fetcher().close();
     }
 
-    /// Closes the consumer, and waits up to `bound` until its handlers have ended and its offsets are committed.
+    /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be committed.
     ///
-    /// Handlers are stopped a second before the bound, or after three quarters of a short one. It does not wait for messages from
-    /// [`receive`](Self::receive) that the application holds; [`Client::shutdown`](crate::Client::shutdown) does.
+    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of `bound` if it is shorter than 4 s. Unlike [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from [`receive`](Self::receive) that the application still holds.
     ///
     /// # Cancel safety
     ///
@@ -380,13 +370,14 @@ impl PullConsumer {
     }
 }
 
-/// Closes the consumer at once, and returns a future that waits for its end.
+/// Closes the consumer immediately, and returns a future that waits for the handlers and the last commit.
 fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = PullShutdownReport> {
     fetcher.deliveries.lost_acks.disable();
     fetcher.close();
     async move {
         let end = async {
             if timeout(stop_time(bound), fetcher.deliveries.handlers.wait()).await.is_err() {
+                // Each handler's worker watches the queue's phase, and cancels the handler on release.
                 fetcher.update(|buffer| buffer.close(Phase::Released));
             }
             tokio::join!(commit::commit_last(&fetcher), fetcher.deliveries.handlers.wait())
@@ -417,7 +408,7 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
     }
 }
 
-/// A closed consumer does not repeat a failed message, which may fail for ever. So those that have overtaken it come again.
+/// Warns about finished messages that will be redelivered. A closed consumer does not retry a failed message, because it might never succeed, so the messages that overtook it cannot be committed.
 fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     for queue in fetcher.queues(|queue| queue.leftovers().repeated > 0) {
         if let Some((offset, left)) = queue.read(|state| (state.offset(), state.leftovers())) {
@@ -426,7 +417,7 @@ fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     }
 }
 
-/// A pull consumer is drained as long as it has a handle, a task, or a message in the application.
+/// The client's shutdown drains a pull consumer as long as a handle, a task or a received message keeps the fetcher alive.
 impl DrainedConsumer for Fetcher {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         boxed(Arc::clone(&self).drain_with(bound, move || shut_down(self, bound)))

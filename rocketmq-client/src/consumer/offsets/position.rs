@@ -7,37 +7,33 @@ use crate::{
     offsets::{OffsetError, OffsetResults, Offsets, TimeBoundary},
 };
 
-/// A position in a queue, at which a [`GroupConsumer`](crate::GroupConsumer) or a [`PullConsumer`](crate::PullConsumer) begins or continues.
+/// A position in a queue at which a [`GroupConsumer`](crate::GroupConsumer) or a [`PullConsumer`](crate::PullConsumer) starts or resumes reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum QueuePosition {
-    /// The first message that is still stored.
+    /// The oldest message that the broker still stores.
     Earliest,
     /// The end of the queue, so that only new messages are received.
     Latest,
-    /// The first message that was stored at this time or later, by the clock of the broker.
+    /// The first message stored at or after this time, according to the broker's clock.
     Time(SystemTime),
-    /// This offset.
+    /// An explicit queue offset.
     Offset(i64),
 }
 
-/// What a [`PullConsumer`](crate::PullConsumer) does if a queue does not have the offset at which it would continue.
+/// What a [`PullConsumer`](crate::PullConsumer) does when its next offset is out of range for a queue.
 ///
-/// The offset is lower than that of the first message if messages were deleted before they were received. It is higher than that of the last one if
-/// the topic was created again, or the broker has lost messages.
+/// The offset is before the start of the queue if messages were deleted before they were received. It is past the end if the topic was recreated or the broker lost messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum InvalidOffset {
-    /// It continues at the first message that it may not have received. Default.
+    /// Resume at the first message that the consumer may not have received yet. This is the default.
     ///
-    /// Past the end of the queue, that is the first one stored after the last message that it has pulled. If it has pulled none, it is the
-    /// first one stored since the broker's last start or election. A queue is read from its first message if none is proved older, or if it
-    /// lacks more than a fifth of its length.
+    /// If the offset is past the end of the queue, the consumer resumes at the first message that was stored after the last one it pulled. If it has not pulled any, it resumes at the first message stored since the broker's last restart or election. In that case the whole queue is read if no message can be shown to be older, or if the offset is past the end by more than a fifth of the queue's length.
     #[default]
     Earliest,
-    /// It continues with new messages.
+    /// Resume at the end of the queue, so that only new messages are received.
     Latest,
-    /// It receives no more messages of the queue. [`receive`](crate::PullConsumer::receive) fails once, and
-    /// [`seek`](crate::PullConsumer::seek) continues the queue.
+    /// Stop reading the queue. [`receive`](crate::PullConsumer::receive) returns an error once, and [`seek`](crate::PullConsumer::seek) resumes the queue.
     Fail,
 }
 

@@ -1,4 +1,6 @@
-//! The background tasks of a pull consumer, which assigns itself the queues that the application has chosen, or all of the topic.
+//! The main task of a pull consumer, which the handle starts on first use.
+//!
+//! The task assigns itself the queues that the application chose, or all queues of the topic. It spawns a puller per queue and a commit loop per broker, and makes the final commits after the close.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +30,7 @@ use crate::{
     runtime::{futures::boxed, tasks::joined},
 };
 
-/// What the handles and the tasks of a pull consumer share. The tasks end when the last handle is dropped.
+/// State shared by a pull consumer's handles and its main task. Dropping the last handle closes the consumer, which stops the task.
 pub(super) struct PullShared {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) subscription: Arc<Subscription>,
@@ -36,18 +38,18 @@ pub(super) struct PullShared {
     pub(super) queues: Option<Vec<MessageQueue>>,
 }
 
-/// The group is unregistered after the last commit.
+/// Unregisters the group. The main task holds a reference, so this happens only after the last commit.
 impl Drop for PullShared {
     fn drop(&mut self) {
         self.fetcher.client.unsubscribe(&self.subscription);
     }
 }
 
-/// Pulls and commits until the consumer closes, and then commits what has been acked when its handlers have ended.
+/// Pulls and commits until the consumer closes. Then commits twice: immediately, and again after the running handlers have finished.
 pub(super) async fn run(shared: Arc<PullShared>) {
     let fetcher = &shared.fetcher;
     let mut tasks = JoinSet::new();
-    // The shutdown of the client waits until the offsets are committed.
+    // This token makes the client's shutdown wait until the offsets are committed.
     let _finishing = fetcher.client.tasks.finishing_token();
     let pull = async {
         tokio::join!(
@@ -81,7 +83,7 @@ async fn warn_of_dropped(fetcher: &Fetcher) {
     }
 }
 
-/// Moves queues to the offsets that an operator has chosen. The broker has not stored them.
+/// Applies the offset resets that a broker pushes on behalf of an operator. The broker does not store these offsets itself.
 async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
     let offsets = Offsets::internal(Arc::clone(&fetcher.client)).repeated();
     loop {
@@ -95,7 +97,7 @@ async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
     }
 }
 
-/// Starts a task for each queue and a commit loop for each broker, also for those that the route gets later.
+/// Spawns a puller per queue and a commit loop per broker, including those added to the route later.
 async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
     let fetcher = &shared.fetcher;
     let topic = &shared.fetcher.topics[0];
@@ -114,7 +116,7 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
         remove_missing(&queues, &mut assigned);
         fetcher.window.set_requesters(requesters(queues.len(), fetcher.window.limits.messages));
         if fetcher.settings.is_ordered() {
-            // A queue that waits for a failed message must leave room for the others.
+            // A queue that is blocked by a failed message must leave buffer capacity for the other queues.
             fetcher.update(|buffer| buffer.share_among(queues.len()));
         }
         for name in queues {
@@ -130,16 +132,16 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
     }
 }
 
-/// Into how many shares a buffer of `limit` messages is divided.
+/// The number of shares into which a buffer of `limit` messages is divided.
 fn requesters(queues: usize, limit: usize) -> usize {
     if queues <= MAX_BATCH {
         return queues;
     }
-    // With so many queues, the default share is less than a response. So the held pulls leave half of the room to the queues with a backlog.
+    // With this many queues, the default share is smaller than a full response. Halving the shares makes long polls leave half of the capacity to queues with a backlog.
     queues.max((2 * queues).min(limit))
 }
 
-/// Removes the queues that their broker does not have any more, which ends their tasks. A broker that is not in the route may be restarted.
+/// Removes queues that no longer exist at their broker, which stops their pullers. If a whole broker is missing from the route, its queues are kept, because it may be restarting.
 fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<MessageQueue, Queue>) {
     let brokers: BTreeSet<_> = queues.iter().map(MessageQueue::broker).collect();
     assigned.retain(|queue, assigned| {

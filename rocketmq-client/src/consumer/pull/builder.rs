@@ -1,4 +1,4 @@
-//! The settings of a pull consumer.
+//! The pull consumer's builder.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
     protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
+/// A builder for a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
 #[derive(Clone)]
 #[must_use]
 pub struct PullConsumerBuilder {
@@ -39,65 +39,60 @@ impl PullConsumerBuilder {
         Self { client, settings, fetch: FetchSettings::new(RULES), queues: None }
     }
 
-    /// Sets the queues to receive, each from the topic of the consumer. Default: all readable queues of the topic, also those that are added later.
+    /// Sets the queues to read. There must be at least one, and all must belong to the consumer's topic. Default: all readable queues of the topic, including queues that are added later.
     ///
-    /// Consumers of the same group do not share the queues by themselves: each message of a queue goes to every consumer that has the queue.
+    /// Pull consumers in the same group do not divide the queues among themselves: every consumer that reads a queue receives all of its messages.
     pub fn queues(mut self, queues: impl IntoIterator<Item = MessageQueue>) -> Self {
         self.queues = Some(queues.into_iter().collect());
         self
     }
 
-    /// Sets which messages are received. Default: all. The others count as acked.
+    /// Sets which messages are received. Default: all. Messages that are filtered out count as acked.
     ///
-    /// Apache's proxy checks no filter. Behind it, the error of an invalid SQL filter comes in place of the
-    /// first message.
+    /// Apache's proxy does not validate filters. Behind the proxy, an invalid SQL filter is reported only when the first message would be delivered.
     pub fn filter(mut self, filter: MessageFilter) -> Self {
         self.settings.filter = filter;
         self
     }
 
-    /// Sets where a queue begins for which the group has no committed offset. Default [`QueuePosition::Latest`]: the consumer receives the messages
-    /// that are sent after its start, also those of queues that are added later.
+    /// Sets where a queue starts if the group has no committed offset for it. Default [`QueuePosition::Latest`]: the consumer receives the messages sent after it started, including those in queues that are added later.
     ///
-    /// `Latest` is for a new group. If the group has an offset for another queue of the consumer, or a broker cannot be asked, the queue begins
-    /// at its first message.
+    /// `Latest` applies only to a new group. If the group has an offset for any of the consumer's other queues, or if a broker cannot be queried, the queue starts at its first message.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = position;
         self
     }
 
-    /// Delivers a message only when those before it in its queue are settled, or are in the same batch. Default: messages are delivered in
-    /// their order, and do not wait for each other.
+    /// Delivers a message only after all earlier messages in its queue are finished, or together with them in one batch. Default: messages are delivered in offset order, but do not wait for each other.
     ///
-    /// So [`run`](crate::PullConsumer::run) processes one message of a queue at a time, and a batch has consecutive messages of one queue.
+    /// With this setting, [`run`](crate::PullConsumer::run) processes one message per queue at a time, and a batch contains consecutive messages from a single queue.
     pub fn ordered(mut self) -> Self {
         self.fetch.order = Order::Queue;
         self
     }
 
-    /// Sets when a message is repeated after a failure in its first attempt, its second one, and so on. The last delay repeats. 1 to 1,024
-    /// delays of 1 ms to 2 hours each. Default 1 s.
+    /// Sets the delays before a failed message is retried: after its first attempt, after its second, and so on. The last delay applies to all further attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each. Default 1 s.
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.fetch.retry.set_delays(delays);
         self
     }
 
-    /// Sets the attempt whose failure moves a message to the topic `%DLQ%<group>`. At least 1. Default: no limit. Attempts are counted in memory
-    /// only, and a message that is dropped without an ack has not failed.
+    /// Sets the number of failed attempts after which a message moves to the dead-letter queue, the topic `%DLQ%<group>`. At least 1. Default: no limit.
+    ///
+    /// Attempts are counted in memory only. Dropping a message without an ack does not count as a failure.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.fetch.retry.max_attempts = Some(attempts);
         self
     }
 
-    /// Sets after which time [`run`](crate::PullConsumer::run) stops a handler, and counts its message as failed. Default 15 minutes.
-    /// [`Duration::MAX`] means never.
+    /// Sets how long a handler may take before [`run`](crate::PullConsumer::run) cancels it and counts its message as failed. Default 15 minutes. [`Duration::MAX`] disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.settings.process_timeout = timeout;
         self
     }
 
-    /// As [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
+    /// Sets a callback that is given each message and its tracing span before the message is processed. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
@@ -106,95 +101,88 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets what happens if a queue does not have the offset at which the consumer would continue. Default [`InvalidOffset::Earliest`].
+    /// Sets what happens when the consumer's next offset is out of range for a queue. Default [`InvalidOffset::Earliest`].
     pub const fn invalid_offset(mut self, rule: InvalidOffset) -> Self {
         self.fetch.invalid_offset = rule;
         self
     }
 
-    /// Waits for the topic if it does not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    /// Waits for the topic to be created if it does not exist, and logs a warning once a minute. By default, `receive` returns an error for a missing topic.
     ///
-    /// The topic is looked up every 3 s. Messages that are sent before it is found are received, also with [`QueuePosition::Latest`].
+    /// The topic is looked up every 3 s. Messages sent before it is found are received, even with [`QueuePosition::Latest`].
     pub const fn wait_for_topic(mut self) -> Self {
         self.settings.wait_for_topic = true;
         self
     }
 
-    /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
+    /// Sets the long-poll timeout: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.settings.poll_time = time;
         self
     }
 
-    /// Sets how many messages are requested before the application receives them, over all queues. Default 1,024, and up to 4,096 more in
-    /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
+    /// Sets how many messages are prefetched across all queues. Default 1,024, plus up to 4,096 in [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the pipelined pulls.
     ///
-    /// For ordered batches, the default grows to two batches for each queue, or 2,048 messages for each if
-    /// that is less. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
+    /// For ordered batches, the default grows to two batches per queue, but at most 2,048 messages per queue. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
-    /// With fewer than there are queues, each queue that was quiet can bring one further message.
+    /// If the limit is lower than the number of queues, each idle queue can add one message beyond the limit.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.settings.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    /// Sets the number of buffered bytes at which prefetching pauses. Default 16 MiB.
     ///
-    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
-    /// longer than the last one, can exceed it.
+    /// The limit covers the buffer and the responses in flight, including the first responses after the start. It can be exceeded by responses to long polls, and by a response that is much larger than the previous one.
     ///
-    /// Small messages count twice, because they stay in the memory of their response, which can be twice as
-    /// large as its content. Bodies stay compressed in the buffer.
+    /// Small messages count double, because they stay in their response's allocation, which can be twice as large as its content. Bodies stay compressed in the buffer.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.limits.bytes = bytes;
         self
     }
 
-    /// As [`GroupConsumerBuilder::max_pulls_per_queue`](crate::GroupConsumerBuilder::max_pulls_per_queue). Default 16, from 1 to 256.
+    /// Sets the maximum number of pulls in flight per queue. Default 16, from 1 to 256. See [`GroupConsumerBuilder::max_pulls_per_queue`](crate::GroupConsumerBuilder::max_pulls_per_queue).
     #[doc(alias("pipelining", "depth"))]
     pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
         self.fetch.max_pulls = pulls;
         self
     }
 
-    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
-    /// [unreadable](Self::on_unreadable). Bodies that are not compressed are limited by the length of a frame only.
+    /// Sets the maximum decompressed size of a message body. Default 32 MiB, at least 1 byte. A message that exceeds it is treated as [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by the frame size.
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.settings.decode.max_body_bytes = bytes;
         self
     }
 
-    /// Sets how many messages this consumer delivers in a second. Default: no limit. At least 1.
+    /// Sets the maximum number of messages that this consumer delivers per second. Default: no limit. At least 1.
     ///
-    /// [`set_max_rate`](crate::MessageConsumer::set_max_rate) has the rules, and changes the limit while the consumer runs.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.settings.max_rate = Some(per_second);
         self
     }
 
-    /// Sets a function that is called for each message that cannot be read, before the offset passes it. Default: none. In any case the message
-    /// is logged, and counted in [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
+    /// Sets a callback for messages that cannot be decoded. It is called before the offset advances past the message. Default: none. With or without a callback, the message is logged and counted in [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
     ///
-    /// The function runs in [`receive`](crate::PullConsumer::receive) and should not block. Its panic is caught.
+    /// The callback runs inside [`receive`](crate::PullConsumer::receive) and should not block. Panics are caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.settings.on_unreadable = Some(Arc::new(report));
         self
     }
 
-    /// Sets how often changed offsets are committed. Default 1 s. [`Duration::MAX`] means only by
-    /// [`commit`](crate::PullConsumer::commit) and at the end.
+    /// Sets how often changed offsets are committed. Default 1 s. Must not be zero.
+    ///
+    /// [`Duration::MAX`] disables periodic commits. Offsets are then committed only by [`commit`](crate::PullConsumer::commit), after an operator resets them, and when the consumer closes.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;
         self
     }
 
-    /// Reads from the committed offsets of the group on, and leaves its position as it is. Default: off.
+    /// Reads from the group's committed offsets without changing them. Default: off.
     ///
-    /// The consumer commits nothing, whatever is acked and also if [`commit`](crate::PullConsumer::commit) is called. It pulls as the group
-    /// `TOOLS_CONSUMER`, like `mqadmin`, because a pull can use up a reset of its group or move its POP consumers. If brokers do not allow
-    /// that group, [`receive`](crate::PullConsumer::receive) fails with a permanent error.
+    /// The consumer never commits, even if messages are acked or [`commit`](crate::PullConsumer::commit) is called. Like `mqadmin`, it pulls as the group `TOOLS_CONSUMER`, because a pull can consume its group's pending offset reset, or move the position of the group's POP consumers. If the brokers do not allow `TOOLS_CONSUMER`, [`receive`](crate::PullConsumer::receive) fails with a permanent error.
     pub const fn read_only(mut self) -> Self {
         self.fetch.is_read_only = true;
         self
@@ -224,7 +212,7 @@ impl fmt::Debug for PullConsumerBuilder {
     }
 }
 
-/// The rules of a consumer whose application chooses the queues, and decides what is processed.
+/// How the fetch engine behaves for a pull consumer, where the application chooses the queues and decides what to process.
 const RULES: Rules = Rules {
     is_exclusive: false,
     has_retry_topic: false,

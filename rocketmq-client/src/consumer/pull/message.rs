@@ -11,36 +11,34 @@ use crate::{
     message::{queue::MessageQueue, received::ReceivedMessage},
 };
 
-/// A message that [`PullConsumer::receive`](crate::PullConsumer::receive) has returned.
+/// A message returned by [`PullConsumer::receive`](crate::PullConsumer::receive).
 ///
-/// One that is dropped without an ack holds the committed offset of its queue until a seek or a restart. The consumer warns of that once a minute.
-/// An [ordered](crate::PullConsumerBuilder::ordered) consumer delivers it again after 1 s instead, in the same attempt.
+/// If the message is dropped without an ack, it holds back its queue's committed offset until a seek or a restart, and the consumer logs a warning once a minute. An [ordered](crate::PullConsumerBuilder::ordered) consumer instead redelivers it after 1 s, with the same attempt number.
 #[must_use = "the offset of a queue does not pass a message that is not acked"]
 pub struct PulledMessage(pub(super) Fetched);
 
-/// A message that was received and not acked, see [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
+/// A message that was received but not acked. See [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnackedMessage {
-    /// Its queue.
+    /// The message's queue.
     pub queue: MessageQueue,
-    /// Its offset, which the committed offset of the queue does not pass.
+    /// The message's offset. The queue's committed offset cannot advance past it.
     pub offset: i64,
-    /// The time since it was received. It is up to a second too long, or more behind a thousand other such messages.
+    /// The time since the message was received. It may be overestimated by up to a second, or by more if the message arrived behind over a thousand other uncommitted messages.
     pub age: Duration,
 }
 
 impl PulledMessage {
-    /// The message.
+    /// Returns the message's content and metadata.
     #[must_use]
     pub const fn message(&self) -> &ReceivedMessage {
         self.0.message()
     }
 
-    /// Marks the message as processed. Sends nothing: the consumer commits the offsets of its queues at intervals.
+    /// Acknowledges the message as processed. No request is sent: the consumer commits its offsets periodically.
     ///
-    /// The committed offset of a queue is that of its first message that is not acked. So after a restart the messages from there on are
-    /// received again, also those that were acked. Has no effect if a seek has moved the queue since the message was received.
+    /// A queue's committed offset is the offset of its first unacked message. After a restart, all messages from that offset on are redelivered, even if they were acked. The ack has no effect if a seek has repositioned the queue since the message was received.
     pub fn ack(&self) {
         self.0.ack();
     }
@@ -64,7 +62,7 @@ impl fmt::Debug for PulledMessage {
     }
 }
 
-/// The first message of each queue that is not acked, and whether it was dropped.
+/// Returns each queue's first unacked message, and whether the application dropped it.
 pub(super) fn first_unacked(fetcher: &Fetcher) -> Vec<(UnackedMessage, bool)> {
     let first = |queue: &QueueState| {
         let first = queue.tracker.first_unfinished()?;
