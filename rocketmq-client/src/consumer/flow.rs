@@ -1,8 +1,8 @@
-//! Flow control: how much a consumer requests, and how fast its messages leave the buffer.
+//! Flow control: how much a consumer prefetches, and how fast messages leave its buffer.
 //!
 //! | part | decides | owner |
 //! |---|---|---|
-//! | [`window`] | whether the buffer has room for a request; it is also the buffer's lock | the consumer |
+//! | [`window`] | whether the buffer has capacity for a request; also holds the buffer's lock | the consumer |
 //! | [`rate`] | when the next message may leave the buffer | the window, under its lock |
 //! | [`depth`] | how many requests are in flight during a backlog | each task that requests messages |
 

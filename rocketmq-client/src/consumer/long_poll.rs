@@ -1,4 +1,4 @@
-//! Requests that a broker holds until it has a message: their options, and what happens after a failure.
+//! Call options, timing and failure reporting for long polls: requests that a broker holds until it has a message. The fetch and POP engines both use them.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{
     runtime::time::Backoff,
 };
 
-/// The options of a request for messages that a broker may hold for `suspend`.
+/// The call options for a fetch request that the broker may hold for `suspend`.
 pub(super) fn options_with(suspend: Duration) -> CallOptions {
     let mut options = until_silence();
     options.deadline = RequestDeadline::after(suspend + HOLD_INTERVAL + MAX_SILENCE);
@@ -23,26 +23,27 @@ pub(super) fn options_with(suspend: Duration) -> CallOptions {
     options
 }
 
-/// The time in whole milliseconds, as the protocol has it.
+/// Converts a duration to the protocol's whole milliseconds.
 pub(super) fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Records a failure of `source`, and makes a receiver fail if the consumer cannot go on.
+/// Records a failure of `source`. If the consumer cannot continue, also passes the error to a receiver.
 pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMonitor, window: &Window<B>) {
     if source.failed(error.clone()) {
         window.fail(error);
     }
 }
 
-/// The pauses after failed requests.
+/// The backoff after failed requests.
 pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
 /// The longest `poll_time` that the consumer builders accept.
 pub(super) const MAX_POLL_TIME: Duration = Duration::from_secs(30);
-/// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
+/// The interval at which brokers check held requests for expiry, and so how long after the poll time a response may arrive.
 pub(super) const HOLD_INTERVAL: Duration = Duration::from_secs(5);
-/// The first pause. A broker that responds at once that it has no message is asked again after the same time.
+/// The initial backoff. It is also the minimum interval between polls that return nothing, to avoid a busy loop.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// The maximum backoff, which bounds how long a consumer takes to notice that a broker is back.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);
 /// The maximum number of messages in a response (`PopMessageProcessor`, `MessageStoreConfig`).
 pub(super) const MAX_BATCH: usize = 32;

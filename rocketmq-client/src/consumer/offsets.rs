@@ -1,10 +1,10 @@
-//! Where a queue begins, and where the offsets of a group are kept.
+//! Start positions and offset storage for consumers.
 //!
-//! | part | has |
+//! | part | contains |
 //! |---|---|
-//! | [`position`] | the positions that an application can name, and their offsets |
-//! | [`start`] | the rule for a queue without a committed offset |
-//! | [`search`] | the search for the first new message of a queue that has lost some |
+//! | [`position`] | the positions that an application can specify, and their resolution to offsets |
+//! | [`start`] | the start rule for a queue without a committed offset |
+//! | [`search`] | the search for the first new message after a queue has lost messages |
 //! | [`store`] | the committed offsets: at masters and replicas, or in a file |
 //! | [`stranded`] | the warning about retries that only another kind of consumer reads |
 

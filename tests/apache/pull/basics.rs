@@ -1,4 +1,4 @@
-//! Our pull consumer with the real broker, of both versions.
+//! The pull consumer against real Apache brokers of both major versions.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ async fn both_versions_continue_and_move_a_group_as_the_consumer_says() {
             let error = timeout(PATIENCE, consumer.receive()).await.expect("an error in time").unwrap_err();
             assert!(matches!(error, ReceiveError::InvalidOffset { earliest: 0, latest: 6, .. }), "{error}");
         }
-        // With a message to pass, the commit shows when the seek has found the end.
+        // Add a message for the seek to skip, so that the commit shows when the seek has found the end.
         send(&client, [Message::new("moving", "passed").with_tag("a")]).await;
         cluster.wait_for_index().expect("a running broker");
         consumer.seek(queues, QueuePosition::Latest);
@@ -101,7 +101,7 @@ pub(crate) async fn next(consumer: &PullConsumer) -> PulledMessage {
     received.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// The offsets of the next messages, which are acked.
+/// Receives and acks the next messages, and returns their offsets.
 pub(crate) async fn receive(consumer: &PullConsumer, messages: usize) -> Vec<i64> {
     let mut offsets = Vec::new();
     for _ in 0..messages {
@@ -131,8 +131,7 @@ pub(crate) async fn wait_for_commit(cluster: &Cluster, topic: &str, offset: i64)
     timeout(PATIENCE, is_committed).await.expect("the commit");
 }
 
-/// Sends `own` messages with our producer and some with Apache's, and compares each with what Apache's consumer receives. Then all of them
-/// are committed.
+/// Sends `own` messages with our producer and some with Apache's, and compares each with what Apache's consumer receives. Then checks that all are committed.
 async fn assert_pulled(cluster: &Cluster, topic: &str, own: usize) {
     let client = client(cluster);
     let sent = send(&client, (0..own).map(|number| workload::message(topic, number))).await.len()

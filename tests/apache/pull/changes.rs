@@ -1,4 +1,4 @@
-//! A pull consumer at the real broker, while operators change its topic and offsets.
+//! The pull consumer against a real broker, while operators change its topic and offsets.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ async fn a_running_consumer_gets_all_messages_of_a_topic_that_is_created_again()
         cluster.request(0, 215, &[("topic", "pull-recreated")], "").expect("a running broker");
         fill(cluster, "pull-recreated", 1, 8).await;
         consumer.resume(queues);
-        // A pull that the broker has held may bring the messages from the old offset on first.
+        // A pending long poll may first return messages from the old offset.
         while receive(&consumer, 1).await != [0] {}
         assert_eq!(receive(&consumer, 7).await, Vec::from_iter(1..8));
     }
@@ -126,7 +126,7 @@ async fn a_broker_that_was_killed_before_it_saved_the_offsets_gets_them_again() 
     let broker =
         crate::support::setup::serving_consumers("broker-a").with("flushConsumerOffsetInterval", "3600000");
     let mut cluster = crate::support::setup::cluster_of(broker.with("useServerSideResetOffset", "false"));
-    // Version 5 writes the request with another JSON library.
+    // Version 5 encodes the request with a different JSON library.
     assert_reset_by_time(&cluster).await;
     assert_reset_of_pop_consumer(&cluster).await;
     // The broker saves the offsets once, 10 s after its start.

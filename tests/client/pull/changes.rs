@@ -19,11 +19,11 @@ use crate::{
     },
 };
 
-/// What a broker has. All its queues have the same messages.
+/// A scripted broker's state. All its queues contain the same messages.
 #[derive(Default)]
 struct Store {
     first: i64,
-    /// The time of the message at each offset.
+    /// The store time of the message at each offset.
     times: Vec<i64>,
     committed: BTreeMap<i64, i64>,
 }
@@ -32,7 +32,7 @@ struct Store {
 const OLD: i64 = 1_000;
 const NEW: i64 = 9_000_000_000_000;
 
-/// By its response, the broker was started just before it stored offset 18.
+/// The response to this request says that the broker booted just before it stored offset 18.
 const RUNTIME_INFO: i32 = 28;
 const TOPIC_STATS: i32 = 202;
 
@@ -93,7 +93,7 @@ fn of_all_queues(network: &Network) -> PullConsumer {
     network.client().pull_consumer("audit", "orders").build().expect("valid settings")
 }
 
-/// Receives and acks until nothing comes for a minute. Returns the offsets.
+/// Receives and acks until no message arrives for a minute. Returns the offsets.
 async fn drain(consumer: &PullConsumer) -> Vec<i64> {
     let mut offsets = Vec::new();
     while let Ok(message) = timeout(60 * SECOND, consumer.receive()).await {
@@ -185,13 +185,13 @@ async fn a_committed_offset_just_past_the_end_replays_what_came_since_the_boot_a
 
 #[tokio::test(start_paused = true)]
 async fn messages_that_replace_lost_ones_are_received_and_older_ones_are_not_replayed() {
-    // A failover that loses nothing, three that lose the last messages, and a topic that is created again.
+    // A failover that loses nothing, three that lose the last messages, and a recreated topic.
     for (kept, added) in [(20, 3), (15, 2), (15, 5), (15, 9), (0, 30)] {
         let (network, store) = (network(ONE_BROKER), Store::with(20, &[(0, 0)]));
         let broker = serve(&network, "a:1", &store);
         let consumer = builder(&network.client()).build().unwrap();
         assert_eq!(drain(&consumer).await.len(), 20);
-        // A pull is held when the broker fails.
+        // A long poll is pending when the broker fails.
         sleep(SECOND).await;
         lock(&store).times.splice(kept as usize.., NEW..NEW + added);
         broker.cut();
@@ -267,7 +267,7 @@ async fn a_consumer_starts_at_a_replica_which_may_not_have_copied_the_offset_yet
         assert_eq!(drain(&of_all_queues(&network)).await, Vec::from_iter(4..10));
         assert_eq!(lock(&replica).committed[&0], 10);
 
-        // Without an offset, it first waits for the master.
+        // Without a committed offset, the consumer first waits for the master.
         let network = self::network(route);
         serve(&network, "a:2", &Store::with(10, &[]));
         let consumer = of_all_queues(&network);
@@ -333,7 +333,7 @@ async fn a_queue_that_is_removed_is_logged() {
 async fn no_offset_passes_an_unreadable_message_before_it_is_reported() {
     let mut records = [(0, 0), (1, 1), (2, 0), (3, 0)]
         .map(|(offset, compressed)| record(offset, compressed, b"plain", "city\u{1}K_ln\u{2}"));
-    // The magic number, and a property in Latin-1.
+    // Corrupt one record's magic number, and give another a Latin-1 property.
     records[2][4] = 0;
     *records[3].iter_mut().rfind(|byte| **byte == b'_').unwrap() = 0xF6;
     let (network, body) = (network(ONE_BROKER), &*records.concat().leak());

@@ -1,4 +1,4 @@
-//! Where a pull consumer begins and continues its queues.
+//! Where a pull consumer starts and resumes its queues.
 
 use std::time::Duration;
 

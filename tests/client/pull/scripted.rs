@@ -45,7 +45,7 @@ fn suggesting(reply: Reply, suggested: i64) -> Reply {
     }
 }
 
-/// Replies to pulls as `pulls` says. The group has committed the offset `committed`, and commits succeed.
+/// A broker that responds to pulls with `pulls`. The group's committed offset is `committed`, and commits succeed.
 pub(crate) fn broker(
     network: &Network,
     address: &str,
@@ -118,18 +118,18 @@ const WITH_REPLICA: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"
 async fn a_suggested_replica_is_read_until_it_fails() {
     let network = Network::default();
     network.name_server(WITH_REPLICA);
-    // After a change of the server, a request that is not held checks the last message.
+    // After switching servers, the consumer verifies the last message with a pull that returns immediately.
     let master = broker(&network, "a:1", 0, |request, _| suggesting(pull(request, 0, 1_000), 1));
     let replica = broker(&network, "a:2", 0, move |request, _| match number(request, "queueOffset") {
         offset if offset < 4 || is_check(request) => suggesting(pull(request, 0, 1_000), 1),
         4 => Reply::Cut,
-        // It lacks the last messages.
+        // The replica lacks the last messages.
         6 => pull(request, 0, 1),
         _ => answer(1, "went wrong"),
     });
     let consumer = builder(&network.client()).max_buffered(1).build().unwrap();
     for offset in 0..12 {
-        // After each failure, the suggestions of the master are ignored for 30 s.
+        // After each failure, the master's suggestions are ignored for 30 s.
         if (4..7).contains(&offset) {
             sleep(31 * SECOND).await;
         }
@@ -276,7 +276,7 @@ fn a_consumer_continues_in_another_runtime_where_it_was() {
     for uses in 0..3 {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.unwrap().block_on(async {
-            // The clock has to be later than those of the earlier runtimes.
+            // This runtime's clock must be ahead of the earlier runtimes' clocks.
             sleep(60 * SECOND * uses).await;
             let message = receive(&consumer).await;
             assert_eq!(message.queue_offset(), i64::from(uses));

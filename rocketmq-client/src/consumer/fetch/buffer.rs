@@ -1,4 +1,8 @@
-//! The buffer of a consumer that pulls: a state machine without a lock, tasks or requests of its own.
+//! The fetch engine's message buffer: a state machine with no lock, tasks or I/O of its own.
+//!
+//! Pullers add messages, receivers take them, deliveries report outcomes, and commit loops read offsets. All of them hold the lock in `flow::window`. The buffer never wakes a task directly: it collects [`Signal`]s, which the caller sends after unlocking.
+//!
+//! A message *begins* when a receiver takes it, and is *ready* when nothing prevents that. A queue's *share* is its part of the buffer's capacity. Its *span* is the distance from its first unfinished message to its next pull offset.
 
 mod activity;
 mod backlog;
@@ -44,13 +48,12 @@ use crate::{
     message::queue::MessageQueue,
 };
 
-/// The queues of a consumer with their messages. Each change of a queue goes through
-/// [`update`](Self::update), which keeps the rest in step.
+/// A consumer's queues and their messages. Every change to a queue goes through [`update`](Self::update), which keeps the totals and the ready list consistent.
 #[derive(Debug)]
 pub(crate) struct Buffer {
     rules: BufferRules,
     queues: FxHashMap<QueueId, Box<Slot>>,
-    /// Without the queues that only hold a message of an operator.
+    /// The assigned queues by name. Excludes the temporary queues from [`add_unnamed`](Self::add_unnamed).
     names: BTreeMap<MessageQueue, QueueId>,
     next_number: u64,
     ready: ReadyList<QueueId>,
@@ -62,12 +65,12 @@ pub(crate) struct Buffer {
     is_paused_by_default: bool,
     /// The queues whose pause state is the opposite of the default.
     pause_exceptions: BTreeSet<MessageQueue>,
-    /// Where queues continue once they are added.
+    /// Seeks and resets for queues that are not assigned yet. They are applied on assignment.
     moves: BTreeMap<MessageQueue, Move>,
     is_closed: bool,
-    /// The queues that were removed after the close.
+    /// The commit state of the queues that were removed after the close, for the shutdown report.
     removed: CommitCounts,
-    /// Of the queues that were released after the close.
+    /// The messages left behind in queues that were released after the close.
     leftovers: Leftovers,
     signals: DueSignals,
 }
@@ -76,46 +79,48 @@ pub(crate) struct Buffer {
 pub(crate) struct BufferRules {
     pub(crate) limits: Size,
     pub(crate) prefetch: Prefetch,
-    /// How many offsets a queue is read beyond its first unfinished message.
+    /// How many offsets a queue may be read ahead of its first unfinished message.
     pub(crate) max_span: Option<u32>,
-    /// Whether no pull may exceed the share of its queue, because messages can stay for long.
+    /// Whether pulls must stay within their queue's share, because messages can stay buffered for a long time.
     pub(crate) has_strict_shares: bool,
-    /// Whether a draining queue hands out the messages that others have overtaken.
+    /// Whether a draining queue still delivers messages that later messages have overtaken.
     pub(crate) fills_gaps: bool,
-    /// Whether no message may begin without a valid lease.
+    /// Whether a queue needs a valid lease to deliver messages.
     pub(crate) needs_leases: bool,
 }
 
 #[derive(Debug)]
 struct Slot {
     queue: QueueState,
-    /// Its part of [`Buffer::size`].
+    /// This queue's contribution to [`Buffer::size`].
     counted: Size,
     usage: Usage,
-    /// The offset of a pull that waits for demand.
+    /// The next pull's offset, while the puller waits for [`Signal::Demand`].
     waiting_pull: Option<i64>,
+    /// Whether the queue is in [`Buffer::ready`].
     is_listed: bool,
-    /// Whether its lease was found to have ended, which is for good.
+    /// Whether the queue's lease was found to have expired. Expiry is permanent.
     is_expired: bool,
 }
 
+/// A change of a queue's read position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Move {
     Seek(QueuePosition),
-    /// To the offset that an operator has chosen.
+    /// An operator's reset to this offset.
     Reset(i64),
 }
 
 /// What keeps a queue from being pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
-    /// It was read as far beyond its first unfinished message as the application allows.
+    /// The queue has reached `max_span`.
     Span,
-    /// Its share of the buffer is full of messages that wait for their keys, or for their next attempt.
+    /// The queue's share is full of messages that wait for their key or for a retry.
     Share,
 }
 
-/// The numbers of queues by the state of their offset.
+/// Queue counts by commit state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommitCounts {
     pub(crate) committed: usize,
@@ -144,7 +149,7 @@ impl Buffer {
         }
     }
 
-    /// Adds a queue of the topic with the index `topic`, unless it is there.
+    /// Adds a queue unless it is already assigned. `topic` is an index into the consumer's topics.
     pub(crate) fn assign(
         &mut self,
         name: MessageQueue,
@@ -169,7 +174,7 @@ impl Buffer {
         id
     }
 
-    /// Adds a queue that only its id leads to. It is never paused or committed.
+    /// Adds a queue that cannot be looked up by name, and so is never paused or committed. Such a queue carries a message that an operator delivers directly to this consumer.
     pub(crate) fn add_unnamed(
         &mut self,
         name: MessageQueue,
@@ -194,7 +199,7 @@ impl Buffer {
         id
     }
 
-    /// Removes a queue. Results of its messages have no effect any more.
+    /// Removes a queue. Later outcomes of its messages are ignored.
     pub(crate) fn remove(&mut self, id: QueueId) {
         self.update(id, |queue| queue.advance(Phase::Released));
         let Some(slot) = self.queues.remove(&id) else { return };
@@ -214,13 +219,12 @@ impl Buffer {
         self.queues.get(&id).map(|slot| &slot.queue)
     }
 
-    /// The assigned queues in the order of their names.
+    /// The assigned queues, sorted by name.
     pub(crate) fn queues(&self) -> impl Iterator<Item = &QueueState> {
         self.names.values().filter_map(|id| self.get(*id))
     }
 
-    /// Changes a queue, unless it was removed. Then counts its messages, lists it if one is ready, and
-    /// collects its signals.
+    /// Applies `change` to a queue, then updates the totals and the ready list and collects the queue's signals. Returns `None` if the queue was removed.
     pub(crate) fn update<T>(&mut self, id: QueueId, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
         let mut change = Some(change);
         let mut output = None;
@@ -228,7 +232,7 @@ impl Buffer {
         output
     }
 
-    /// The part of [`update`](Self::update) that is compiled once for all changes.
+    /// The non-generic part of [`update`](Self::update), so that it is compiled only once.
     fn update_dyn(&mut self, id: QueueId, change: &mut dyn FnMut(&mut QueueState)) {
         let Some(slot) = self.queues.get_mut(&id) else { return };
         let rules = &self.rules;
@@ -238,8 +242,7 @@ impl Buffer {
         let is_ready = slot.is_ready(rules);
         let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog() };
         self.shares.record(mem::replace(&mut slot.usage, usage), usage);
-        // A queue exceeds the equal share by what it has borrowed, or after a response with large bodies. If
-        // no receiver can take from it, the excess must not keep the other queues from being read.
+        // A queue can exceed its equal share by borrowing, or through a response with large bodies. If receivers cannot take its messages, the excess must not block pulls for other queues.
         let counted = if is_ready {
             size
         } else {
@@ -273,8 +276,7 @@ impl Buffer {
         mem::take(&mut self.signals)
     }
 
-    /// How many messages from `offset` on a queue can take. If none, it gets [`Signal::Demand`] once that
-    /// changes.
+    /// Returns how many messages the queue may pull from `offset`. After `None`, the queue's puller is sent [`Signal::Demand`] once there is capacity.
     pub(crate) fn demand(&mut self, id: QueueId, offset: i64) -> Option<usize> {
         let Slot { queue, usage, waiting_pull, .. } = &mut **self.queues.get_mut(&id)?;
         let demand = self.rules.demand(queue, self.shares.of(*usage), offset);
@@ -282,13 +284,12 @@ impl Buffer {
         demand
     }
 
-    /// Why a queue is not pulled although none of its buffered messages can begin. `None` if it is pulled, or
-    /// waits for receivers.
+    /// Why a queue can neither be pulled nor deliver a buffered message. `None` if it is being pulled, is paused, or is waiting for receivers.
     pub(crate) fn stall(&self, id: QueueId) -> Option<Stall> {
         let slot = self.queues.get(&id)?;
         let queue = &slot.queue;
         if queue.is_paused() || queue.has_ready() {
-            // It is up to the application when this queue goes on.
+            // The application decides when this queue continues.
             return None;
         }
         Some(match self.rules.room_in_span(queue, slot.waiting_pull?) {
@@ -297,8 +298,7 @@ impl Buffer {
         })
     }
 
-    /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset
-    /// `end`.
+    /// Whether a queue has capacity for pipelined pulls that total `requested` and reach the offset `end`.
     pub(crate) fn has_room_ahead(&self, id: QueueId, end: i64, requested: Size) -> bool {
         let Some(Slot { queue, usage, .. }) = self.queues.get(&id).map(Box::as_ref) else { return false };
         let BufferRules { max_span, has_strict_shares, prefetch, .. } = self.rules;
@@ -328,7 +328,7 @@ impl Buffer {
         }
     }
 
-    /// Begins the next entry of any queue. Returns `None` if `accepts` rejects it.
+    /// Takes the next ready entry from any queue. Returns `None` if there is none, or if `accepts` rejects it.
     pub(crate) fn next(
         &mut self,
         now: Instant,
@@ -336,6 +336,7 @@ impl Buffer {
     ) -> Option<(Ticket, EntryContent)> {
         loop {
             let id = *self.ready.waiting.front()?;
+            // The list is cleaned up lazily: a listed queue may have been removed, or may no longer be ready.
             let mut is_ready = false;
             if let Some(slot) = self.queues.get_mut(&id) {
                 if self.rules.needs_leases && !slot.queue.has_lease(now) {
@@ -350,6 +351,7 @@ impl Buffer {
             }
             self.ready.waiting.pop_front();
             if is_ready {
+                // `update` appends the queue to the list again if it has another ready message.
                 let (begun, is_alone) =
                     self.update(id, |queue| (queue.begin(None, now), queue.lifecycle.in_progress() == 1))?;
                 self.ready.served(now, |last| is_alone && *last == id);
@@ -358,8 +360,7 @@ impl Buffer {
         }
     }
 
-    /// Makes a draining queue the [`next`](Self::next) one. Returns false if no such queue has a message that
-    /// may begin.
+    /// Makes [`next`](Self::next) serve a draining queue first. Returns false if no draining queue is ready.
     pub(crate) fn prefer_draining(&mut self) -> bool {
         let is_draining = |id: &QueueId| {
             self.queues
@@ -367,7 +368,7 @@ impl Buffer {
                 .is_some_and(|slot| slot.queue.phase() == Phase::Draining && slot.is_ready(&self.rules))
         };
         if !self.may_have_draining {
-            // This saves a search of the list for each message.
+            // Avoids scanning the list for every message.
             return false;
         }
         let Some(index) = self.ready.waiting.iter().position(is_draining) else {
@@ -378,7 +379,7 @@ impl Buffer {
         true
     }
 
-    /// Begins the next entry that may join the batch which began with `first`, and holds `keys`.
+    /// Takes the next entry for an ordered batch that starts with `first` and holds `keys`.
     pub(crate) fn next_in_batch(
         &mut self,
         first: Ticket,
@@ -394,8 +395,7 @@ impl Buffer {
         })?
     }
 
-    /// Whether a batch of the queue `id` would wait for messages that are not sent yet, while another queue
-    /// could fill one of `max` messages.
+    /// Whether a batch from queue `id` would wait for messages that have not been produced yet, while another queue could fill a batch of `max` messages.
     pub(crate) fn delays_backlog(&self, id: QueueId, max: usize) -> bool {
         let has_backlog = |slot: &Slot| {
             slot.is_ready(&self.rules)
@@ -410,7 +410,7 @@ impl Buffer {
         others.any(|other| self.queues.get(other).is_some_and(|slot| has_backlog(slot)))
     }
 
-    /// Whether a message of a queue may be processed. With a time, that needs a lease that is valid then.
+    /// Whether a queue's messages may be processed. If `now` is given, the lease must be valid at that time.
     pub(crate) fn may_process(&self, id: QueueId, now: Option<Instant>) -> bool {
         let Some(queue) = self.get(id) else { return false };
         if queue.phase() >= Phase::Released {
@@ -419,24 +419,25 @@ impl Buffer {
         now.is_none_or(|now| queue.has_lease(now))
     }
 
-    /// Divides the limits among this number of queues.
+    /// Divides the buffer's capacity into equal shares for `queues` queues.
     pub(crate) fn share_among(&mut self, queues: usize) {
         self.shares.divide_among(queues);
+        // The empty update recounts each queue against its new share, and signals pullers that can continue.
         self.update_all(|_| ());
     }
 
-    /// Whether the buffer has not grown for ordered batches of this size yet, and is allowed to.
+    /// Whether the buffer may grow for ordered batches of this size, and has not done so yet.
     pub(crate) fn should_grow_for(&self, batch_size: usize) -> bool {
         self.rules.prefetch == Prefetch::Adaptive && !self.shares.has_grown_for(batch_size)
     }
 
-    /// Lets each queue buffer two ordered batches of this size, within the limit by bytes.
+    /// Lets each queue buffer two ordered batches of this size, within the byte limit.
     pub(crate) fn grow_for(&mut self, batch_size: usize) {
         self.shares.grow_for(batch_size);
         self.update_all(|_| ());
     }
 
-    /// Moves a queue now, or when it is added.
+    /// Repositions a queue now, or when it is assigned.
     pub(crate) fn move_queue(&mut self, name: MessageQueue, to: Move, now: Instant) {
         let Some(id) = self.find(&name) else {
             self.moves.insert(name, to);
@@ -448,7 +449,7 @@ impl Buffer {
         });
     }
 
-    /// Forgets the move of a queue that will not be added.
+    /// Discards the pending seek or reset for a queue that will not be assigned.
     pub(crate) fn cancel_move(&mut self, name: &MessageQueue) {
         self.moves.remove(name);
     }
@@ -475,7 +476,7 @@ impl Buffer {
         self.update_all(|queue| queue.set_paused(is_paused));
     }
 
-    /// Moves all queues on to `phase`, and drains those that are added later.
+    /// Advances all queues to `phase`. Queues that are assigned later start out draining.
     pub(crate) fn close(&mut self, phase: Phase) {
         self.is_closed = true;
         for id in Vec::from_iter(self.names.values().copied()) {
@@ -483,7 +484,7 @@ impl Buffer {
         }
     }
 
-    /// Moves a queue on to `phase`. Returns what it has left behind if that has released it.
+    /// Advances a queue to `phase`. If this releases the queue, returns the messages left behind.
     pub(crate) fn advance(&mut self, id: QueueId, phase: Phase) -> Option<Leftovers> {
         let leftovers = self.update(id, |queue| {
             let is_release = queue.phase() < Phase::Released && phase >= Phase::Released;
@@ -497,20 +498,20 @@ impl Buffer {
         Some(leftovers)
     }
 
-    /// Ends the hand-over of a queue that is still draining, unless the buffer is closed.
+    /// Cancels the hand-over of a queue that is still draining, unless the buffer is closed.
     pub(crate) fn reactivate(&mut self, id: QueueId) {
         if !self.is_closed {
             self.update(id, QueueState::reactivate);
         }
     }
 
-    /// What the consumer has left behind since its close, and would leave behind if it ended now.
+    /// The messages left behind since the close, plus those that would be left if the consumer stopped now.
     pub(crate) fn leftovers(&self) -> Leftovers {
         let kept = self.queues().filter(|queue| queue.phase() < Phase::Released);
         kept.map(QueueState::leftovers).fold(self.leftovers, Leftovers::add)
     }
 
-    /// The queues that the consumer has had since its close.
+    /// The commit state of all current queues, and of queues removed since the close.
     pub(crate) fn commit_counts(&self) -> CommitCounts {
         let mut counts = self.removed;
         self.queues().for_each(|queue| counts.count(queue));
@@ -537,8 +538,7 @@ impl Buffered for Buffer {
 }
 
 impl BufferRules {
-    /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are
-    /// not worth a request.
+    /// How many messages from `offset` on fit into both the span and the queue's `share`. `None` if too few fit to justify a request.
     fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
         let Size { messages, bytes } = queue.buffered();
         if queue.is_paused() || bytes >= share.bytes {
@@ -549,8 +549,7 @@ impl BufferRules {
         let allowed = match (self.has_strict_shares, self.prefetch) {
             (false, _) => MAX_BATCH,
             (true, Prefetch::Fixed) => in_share,
-            // The application has set no number of messages, so only the bytes are strict. Many queues then
-            // still get full responses.
+            // The application has set no message limit, so only the byte share is strict. Responses then stay full-sized even with many queues.
             (true, Prefetch::Adaptive) => in_share.max((share.bytes - bytes) / queue.activity.message_bytes),
         };
         Some(in_span.min(MAX_BATCH).min(allowed))
@@ -563,7 +562,7 @@ impl BufferRules {
     }
 }
 
-/// What is left of `limit`, if that is worth a request: half of what one may ask for.
+/// The unused part of `limit`, if it justifies a request: at least half of `limit`, or a full response.
 fn room(limit: usize, used: usize) -> Option<usize> {
     let free = limit.saturating_sub(used);
     if free >= limit.div_ceil(2).min(MAX_BATCH) { Some(free) } else { None }

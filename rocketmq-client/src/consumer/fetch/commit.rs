@@ -1,9 +1,8 @@
-//! Committing the offsets of a consumer.
+//! Offset commits.
 //!
-//! Each broker has a loop and a lock, so a queue never has two commits in flight. A commit must not replace the offset of a reset that the
-//! queue has not followed yet, so [`resets::check`] runs first wherever that is possible.
+//! The task that assigns queues spawns one [`run`] loop per broker. `PullConsumer` also commits on request and when it closes. Every commit holds the broker's commit lock, so a queue never has two commits in flight. A commit must not overwrite an operator's reset that the queue has not applied yet, so [`resets::check`] runs first whenever that could happen.
 //!
-//! Changed offsets are committed at each interval. Unchanged ones are committed again after a failed pull, and as [`Repeats`] says.
+//! Changed offsets are committed at every interval. Unchanged offsets are recommitted after a failed pull, and on the schedule in [`Repeats`].
 
 use std::{
     collections::BTreeSet,
@@ -29,21 +28,22 @@ use crate::{
     },
 };
 
-/// Which offsets a commit has.
+/// Which offsets a commit includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// Those that have changed, of queues that are being given up.
+    /// Changed offsets of queues that are being given up.
     Leaving,
+    /// All changed offsets.
     Changed,
-    /// Also unchanged ones that are due again.
+    /// All changed offsets, plus unchanged offsets that are due for a recommit.
     Regular,
 }
 
-/// When the unchanged offsets at one broker are committed again.
+/// The schedule for recommitting unchanged offsets at one broker.
 struct Repeats {
-    /// One of each topic. A broker ignores that commit after a reset, which an idle queue would otherwise learn at the end of its poll time.
+    /// When to recommit one offset per topic. After a reset the broker ignores this commit, which reveals the reset before an idle queue's long poll returns.
     next_sample: Instant,
-    /// All, in case that a broker or a replica has lost them without a sign.
+    /// When to recommit all offsets, in case a broker or a replica has silently lost them.
     next_all: Instant,
 }
 
@@ -52,7 +52,7 @@ impl Repeats {
         Self { next_sample: now + SAMPLE_INTERVAL, next_all: now + RECOMMIT_INTERVAL }
     }
 
-    /// Makes the offsets that are due at `now` part of the next regular commit.
+    /// Marks the offsets that are due at `now` for the next regular commit.
     fn apply(&mut self, fetcher: &Arc<Fetcher>, broker: &str, now: Instant) {
         if now >= self.next_all {
             *self = Self::after(now);
@@ -77,7 +77,7 @@ fn repeat_all(fetcher: &Arc<Fetcher>, broker: &str) {
     }
 }
 
-/// Commits the offsets of the queues at `broker`. Each broker has its own loop, so that none delays the others. Never ends.
+/// The commit loop for the queues at `broker`. Each broker has its own loop, so that a slow broker does not delay the others. Runs until its owner cancels it.
 pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
     let signals = fetcher.broker(&broker);
     let interval = fetcher.settings.commit_interval;
@@ -95,7 +95,7 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
             Some(_) | None => Scope::Leaving,
         };
         if signals.commits_soon.swap(false, Relaxed) {
-            // A reset usually moves all queues, and the ignored commits of the others tell them so.
+            // A reset usually affects all queues. The other queues learn of it when their commits are ignored.
             repeats.next_all = now;
             next_commit = Some(earlier(next_commit, Instant::now() + EARLY_COMMIT));
         }
@@ -126,6 +126,7 @@ fn earlier(one: Option<Instant>, other: Instant) -> Instant {
 pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> {
     let signals = Vec::from_iter(brokers(fetcher).iter().map(|broker| fetcher.broker(broker)));
     let mut locks = Vec::new();
+    // The brokers are sorted by name, so concurrent calls lock in the same order and cannot deadlock.
     for broker in &signals {
         locks.push(broker.commit_lock.lock().await);
     }
@@ -136,8 +137,7 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     results
 }
 
-/// Commits the offsets of a closed consumer. Only the first call repeats unchanged ones. A silent broker does not keep the results of the
-/// others from being recorded.
+/// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled independently, so an unresponsive broker does not keep other results from being recorded.
 pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
     boxed(async move {
         let at_broker = async |broker: Arc<str>| {
@@ -166,8 +166,9 @@ fn brokers(fetcher: &Fetcher) -> BTreeSet<Arc<str>> {
         .read(|buffer| buffer.queues().map(|queue| Arc::clone(queue.name.shared_broker())).collect())
 }
 
-/// Returns false if a commit has failed. The caller holds the commit lock of `broker`.
+/// Returns false if any offset failed or was postponed. The caller must hold the commit lock of `broker`.
 async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
+    // An offsets file does not lose commits, so unchanged offsets are not rewritten.
     let scope = if scope == Scope::Regular && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let written = fetcher.store.write(commit.offsets()).await;
@@ -176,10 +177,10 @@ async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
     is_complete
 }
 
-/// The offset of `queue` that a commit would have.
+/// The offset to commit for `queue`, if a commit with this `scope` includes it.
 fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
     if queue.phase() == Phase::Lost || queue.stored.has_given_up() {
-        // A commit could set the next owner back.
+        // A commit could rewind the queue's next owner.
         return None;
     }
     let offset = queue.offset()?;
@@ -191,10 +192,10 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
     is_due.then_some(offset)
 }
 
-/// A commit in flight. Its drop leaves the outcome unknown for each queue that has not recorded another one.
+/// A commit in flight. Dropping it marks every unrecorded outcome as unknown, which makes commits cancel safe, and wakes the task that releases queues.
 struct Commit {
     offsets: Vec<(Queue, i64)>,
-    /// Whether a queue is left out, because its master has not been asked for its offset yet.
+    /// Whether a queue was left out because its offset must first be read from the master.
     is_postponed: bool,
 }
 
@@ -203,7 +204,7 @@ impl Commit {
         let (mut offsets, mut copies, mut is_postponed) = (Vec::new(), Vec::new(), false);
         let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
-            // After an outage, a commit waits longer for its connection than the read does, and would get there first.
+            // After an outage, a commit waits longer for a connection than the preceding read, so it could reach the broker although the read did not. Regular commits therefore wait for the read.
             let is_regular = scope == Scope::Regular && !fetcher.store.lacks_master(&queue.name);
             let send = |state: &mut QueueState| {
                 let may_wait = is_regular && state.phase() == Phase::Active;
@@ -212,7 +213,7 @@ impl Commit {
                     copies.push((state.name.clone(), offset, server.clone()));
                 }
                 if state.stored.is_provisional || (may_wait && state.stored.is_unread) {
-                    // The commit would replace an offset that the queue has not seen.
+                    // The commit could overwrite an offset that the consumer has not seen.
                     is_postponed = true;
                     state.stored.has_failed = true;
                     return None;
@@ -232,6 +233,7 @@ impl Commit {
         self.offsets.iter().map(|(queue, offset)| (queue.name.clone(), *offset)).collect()
     }
 
+    /// Records the results, and asks the broker about a reset for each commit that it ignored.
     async fn end(self, written: Vec<Written>) {
         let mut ignored = Vec::new();
         for ((queue, offset), written) in self.offsets.iter().zip(written) {
@@ -241,16 +243,17 @@ impl Commit {
                 Written::Ignored if state.phase() != Phase::Active => state.stored.confirm(*offset),
                 Written::Ignored => {
                     state.stored.reject();
-                    // A reset is pending, and another pull may be told of it first.
+                    // A reset is pending, and the broker may report it to another pull first.
                     state.stored.watch(Instant::now());
                     ignored.push(queue.clone());
                 }
                 Written::Failed(certainty) => {
+                    // If the broker may have applied the commit, `drop` records the offset as unconfirmed.
                     if certainty != Certainty::Unknown {
                         state.stored.reject();
                     }
                     state.stored.forget();
-                    // If this commit began before the release, the final offset still deserves an attempt.
+                    // If this commit started before the release, the final offset still gets its own attempt.
                     state.stored.has_failed =
                         state.phase() < Phase::Released || state.offset() == Some(*offset);
                 }
@@ -270,7 +273,7 @@ impl Drop for Commit {
     }
 }
 
-/// Whether the next commit could replace an offset that the consumer has to follow.
+/// Whether the next commit could overwrite a stored offset that the consumer has to apply.
 fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
     resets::needs_check_before_commit(queue) && due_offset(queue, scope).is_some()
 }

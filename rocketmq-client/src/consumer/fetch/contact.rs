@@ -1,6 +1,6 @@
-//! Whether a server has answered the pulls of a topic without a gap, and so cannot have restarted.
+//! Tracks whether a server has responded to a topic's pulls continuously, and so cannot have restarted. `fetch::loss` skips its check before a pull while this *contact* lasts.
 //!
-//! The queues at one broker share that evidence. On a full link they take turns, and each by itself would see a gap before every pull.
+//! All of the topic's queues at one broker share the evidence. On a saturated link they take turns, so each queue alone would see a gap before every pull.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use crate::runtime::sync::Mutex;
 
-/// The contact of one topic with each of its servers.
+/// One topic's contacts, by broker name.
 #[derive(Debug, Default)]
 pub(super) struct Contacts(Mutex<BTreeMap<Arc<str>, Arc<Contact>>>);
 
-/// The latest series of responses from one broker. `None` after a failure.
+/// The latest unbroken series of responses from one broker. `None` after a failure.
 #[derive(Debug, Default)]
 pub(super) struct Contact(Mutex<Option<Series>>);
 
@@ -31,12 +31,13 @@ impl Contacts {
 }
 
 impl Contact {
-    /// Records that `server` has answered a pull at `now`, after `round_trip`.
+    /// Records that `server` responded at `now` to a pull that took `round_trip`.
     pub(super) fn record(&self, server: &Peer, round_trip: Duration, now: Instant) {
         match &mut *self.0.lock() {
             Some(series) if series.server == *server && now - series.last < round_trip + MAX_GAP => {
                 series.last = now
             }
+            // There was a failure, a gap or a change of server, so a new series starts.
             series => *series = Some(Series { server: server.clone(), first: now, last: now }),
         }
     }
@@ -45,7 +46,7 @@ impl Contact {
         *self.0.lock() = None;
     }
 
-    /// Whether there has been no gap since `server` has answered at that time.
+    /// Whether contact has been unbroken since `server` responded at the time `answered`.
     pub(super) fn lasts_since(&self, server: &Peer, answered: Instant) -> bool {
         if answered.elapsed() < MAX_GAP {
             return true;
@@ -60,5 +61,5 @@ impl Contact {
     }
 }
 
-/// The longest time without a pull that is no gap. No broker restarts that quickly.
+/// The longest pause between pulls that does not break contact. No broker restarts this quickly.
 pub(super) const MAX_GAP: Duration = Duration::from_secs(5);

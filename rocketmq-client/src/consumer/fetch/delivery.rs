@@ -1,7 +1,6 @@
-//! A pulled message in progress, and what becomes of it.
+//! A pulled message in progress, and how it is *settled*: acked, retried, dead-lettered or returned.
 //!
-//! The message carries a ticket of the buffer. Each outcome gives that ticket back exactly once: it finishes the message, or returns the
-//! message to the buffer.
+//! `fetch::receive` creates a [`Fetched`], and the application or a handler's worker settles it. The message carries a ticket from the buffer, which is returned exactly once. If nothing else returns the ticket, `Drop` does. A retry *in place* puts the message back into the local buffer, not into the retry topic.
 
 use std::{
     ops::Deref,
@@ -32,13 +31,12 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// A message that has left the buffer. The offset of its queue does not pass it until it is finished. If this value is dropped
-/// before the application has got it, the message returns to the buffer.
+/// A message that has left the buffer. The queue's committed offset cannot pass it until it is finished. If this value is dropped before it reaches the application, the message returns to the buffer.
 pub(crate) struct Fetched {
     message: ReceivedMessage,
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) ticket: Ticket,
-    /// Whether the ticket was given back. Each change is a swap, and publishes nothing.
+    /// Whether the ticket was returned. Relaxed ordering is enough: every change is a swap, and the flag guards no other data.
     has_ended: AtomicBool,
     holder: Holder,
     traced: Option<Box<TracedProcessing>>,
@@ -46,7 +44,7 @@ pub(crate) struct Fetched {
     began: Option<Instant>,
 }
 
-/// Who has a message. The holder decides what it means that the message is dropped.
+/// Who holds a message, which determines what dropping it means.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
     /// The consumer, for example for a handler or a batch that is filling.
@@ -79,7 +77,7 @@ impl Fetched {
         &self.fetcher.topics[self.ticket.queue.topic]
     }
 
-    /// Passes the message to the application, which has to settle it.
+    /// Marks the message as held by the application, which must settle it.
     pub(super) fn lend(&mut self) {
         let Fetcher { client, group, deliveries, .. } = &*self.fetcher;
         deliveries.held.add();
@@ -93,7 +91,7 @@ impl Fetched {
         !self.fetcher.window.read(|buffer| buffer.may_process(self.ticket.queue, now))
     }
 
-    /// Marks the message as processed. Returns whether the consumer still had the queue. Only the first call has an effect.
+    /// Marks the message as processed. Returns whether the consumer still owned the queue. Only the first call affects the offset.
     pub(crate) fn ack(&self) -> bool {
         self.fetcher.deliveries.outcomes.add_success();
         if let Some(began) = self.began {
@@ -105,7 +103,7 @@ impl Fetched {
         self.finish(Ok(()))
     }
 
-    /// Marks the message as failed: it is repeated in place, or copied to the retry topic or the dead letters.
+    /// Marks the message as failed. It is retried in place, or copied to the retry topic or the dead-letter queue.
     pub(crate) async fn fail(mut self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
         if !self.record_failure(reason) {
             return Ok(());
@@ -128,7 +126,7 @@ impl Fetched {
         Ok(())
     }
 
-    /// Finishes the message once a broker has its copy. A consumer without dead letters gives the message up instead.
+    /// Sends a copy to `destination`, and finishes the message once a broker has stored it. A consumer without a dead-letter queue skips the message instead.
     fn send<'a>(
         &'a mut self,
         destination: Destination,
@@ -139,7 +137,7 @@ impl Fetched {
             let is_dead = matches!(destination, Destination::DeadLetters);
             let is_given_up = is_dead && !fetcher.settings.rules.has_dead_letters;
             if !is_given_up {
-                // The next owner of a removed queue gets the message again.
+                // If the queue was removed, its next owner receives the message, so a copy would be a duplicate.
                 if self.read(|_| ()).is_none() {
                     return Ok(());
                 }
@@ -173,7 +171,7 @@ impl Fetched {
         })
     }
 
-    /// Settles the message as for a handler that has returned `result`.
+    /// Settles the message as if a handler had returned `result`.
     pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
         match result {
             Ok(()) => _ = self.ack(),
@@ -182,12 +180,12 @@ impl Fetched {
         Ok(())
     }
 
-    /// Takes back a message that the application has not processed, and does not deliver it during `pause`. This is no failure.
+    /// Returns an unprocessed message to the buffer, for redelivery after `pause`. This does not count as a failure.
     pub(crate) fn release(self, pause: Duration) {
         self.put_back(pause);
     }
 
-    /// Counts a failure. Returns whether the message still needs an outcome. An operator's message needs none: the operator gets the result.
+    /// Records a failure. Returns whether the message still has to be settled. A message delivered by an operator is not retried: the operator gets the result instead.
     fn record_failure(&mut self, reason: &str) -> bool {
         self.fetcher.deliveries.outcomes.add_failure(&self.message);
         if self.holder == Holder::Application {
@@ -205,7 +203,7 @@ impl Fetched {
         !*self.has_ended.get_mut()
     }
 
-    /// Lets the offset pass the message, and tells an operator who waits for the `result`. Returns whether the consumer still had the queue.
+    /// Finishes the message, and sends `result` to a waiting operator, if any. Returns whether the consumer still owned the queue.
     fn finish(&self, result: Result<(), &str>) -> bool {
         let finished = self.end(|queue| {
             queue.finish(self.ticket);
@@ -218,19 +216,19 @@ impl Fetched {
         is_own
     }
 
-    /// Delivers the message again after `delay`, in its next attempt.
+    /// Retries the message in place after `delay`, with the next attempt number.
     fn repeat(&mut self, delay: Duration) {
         self.message.set_attempt(self.message.attempt().saturating_add(1));
         self.put_back(delay);
     }
 
-    /// Returns the message to the buffer, where it waits for `pause`. Does nothing if the ticket was given back before.
+    /// Returns the message to the buffer, for redelivery after `pause`. Does nothing if the ticket was already returned.
     fn put_back(&self, pause: Duration) {
         let due = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.end(|queue| queue.repeat(self.ticket, self.message.clone().into(), due));
     }
 
-    /// Gives the ticket back through `end`, unless that has been done or the queue is gone.
+    /// Returns the ticket by applying `end` to the queue. `None` if the ticket was already returned or the queue was removed.
     fn end<T>(&self, end: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
         if self.has_ended.swap(true, Relaxed) {
             return None;
@@ -246,9 +244,10 @@ impl Fetched {
         self.fetcher.window.read(|buffer| buffer.get(self.ticket.queue).map(read))
     }
 
-    /// Counts a message that the application has dropped as failed. The message is repeated in place, since a drop cannot wait for a broker.
+    /// Fails a message that the application dropped. It is retried in place, because `Drop` cannot wait for a broker.
     fn fail_dropped(&mut self) {
         if !self.record_failure(DROPPED) || self.is_revoked() {
+            // If the ticket is still outstanding, `drop` returns it.
             return;
         }
         let settings = &self.fetcher.settings;
@@ -263,12 +262,12 @@ impl Fetched {
             );
             return self.repeat(delay.unwrap_or(DEFAULT_DELAY));
         }
-        // This was the last attempt. A copy of this value takes the ticket into a task, which can wait for a broker.
+        // This was the last attempt. Move the ticket into a new task, which can wait for a broker.
         let message = self.message.clone();
         let fetcher = Arc::clone(&self.fetcher);
         let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
         let mut last = Self { message, fetcher, has_ended, traced: None, ..*self };
-        // If no broker takes the dead letter, `send` logs that and repeats the message.
+        // If no broker accepts the dead letter, `send` logs the error and retries the message in place.
         self.fetcher
             .client
             .tasks
@@ -284,10 +283,14 @@ impl Drop for Fetched {
         let settings = &self.fetcher.settings;
         match self.holder {
             Holder::Application if settings.rules.drop_is_failure => self.fail_dropped(),
+            // Later messages must not overtake this one, so it is redelivered.
             Holder::Application if settings.is_ordered() => self.put_back(DEFAULT_DELAY),
+            // The message stays unfinished, and holds back the committed offset.
             Holder::Application => drop(self.end(|queue| queue.abandon(self.ticket))),
+            // The receive, the handler or the retry was cancelled.
             Holder::Consumer | Holder::Retry => {}
         }
+        // Does nothing if a branch above has returned the ticket.
         self.put_back(Duration::ZERO);
     }
 }
@@ -301,7 +304,7 @@ impl Deref for Fetched {
 }
 
 const DROPPED: &str = "it was dropped without an outcome";
-/// The pause before a message is repeated in place, unless the application has chosen one. Java has the same.
+/// The default delay before a retry in place. The Java client uses the same value.
 const DEFAULT_DELAY: Duration = Duration::from_secs(1);
-/// The pause before a message is repeated in place because no broker has taken its copy. Java has the same.
+/// The delay before a retry in place when no broker accepted the message's copy. The Java client uses the same value.
 const SEND_BACK_PAUSE: Duration = Duration::from_secs(5);

@@ -1,4 +1,6 @@
-//! What the handles, the tasks and the deliveries of a consumer that pulls share.
+//! The state shared by the handles, tasks and deliveries of a pull or group consumer.
+//!
+//! The consumer's builder creates the [`Fetcher`]. All queue state is in its buffer, under the window's lock. Tasks access one queue through a [`Queue`] handle. The closures passed to `read` and `update` run under that lock, so they must not block, call application code or access the buffer again.
 
 use std::{
     collections::BTreeMap,
@@ -49,7 +51,7 @@ pub(crate) struct Fetcher {
     pub(crate) client: Arc<ClientCore>,
     pub(crate) group: Arc<str>,
     pub(crate) settings: FetchSettings,
-    /// There is at least one topic. A [`QueueId`] has the index of its topic in this list.
+    /// Never empty. [`QueueId::topic`] is an index into this list.
     pub(crate) topics: Vec<Topic>,
     pub(crate) window: Arc<Window<Buffer>>,
     pub(crate) store: Arc<OffsetStore>,
@@ -57,12 +59,12 @@ pub(crate) struct Fetcher {
     pub(super) verified: VerifiedBrokers,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
-    /// Cancelled when a closed member has no more time for the handlers that have outlasted their queues.
+    /// Cancelled when a closing group member must stop the handlers that are still running after their queues were released.
     pub(crate) stopping: CancellationToken,
     /// The main task, which owns all other tasks of the consumer.
     pub(crate) task: RestartableTask,
     pub(crate) deliveries: DeliveryState,
-    // Counters of the report, which synchronise nothing.
+    // Counters for the shutdown report. They synchronise nothing.
     pub(crate) skipped: AtomicU64,
     pub(crate) truncated: AtomicU64,
     brokers: Mutex<BTreeMap<Arc<str>, Arc<BrokerSignals>>>,
@@ -83,14 +85,13 @@ pub(crate) struct Topic {
 /// Where the queues of a consumer come from, and where their offsets are kept.
 #[derive(Default)]
 pub(crate) struct QueueSource {
-    /// The queues that the application has chosen. `None` for all of each topic.
+    /// The queues that the application chose. `None` means all queues of each topic.
     pub(crate) queues: Option<Vec<MessageQueue>>,
     /// `None` if brokers keep the offsets.
     pub(crate) file: Option<Arc<OffsetFile>>,
 }
 
-/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, the methods of this handle
-/// return `None`.
+/// A handle to one queue in the buffer. Cheap to clone. Once the queue is removed, the methods that access its state return `None`.
 #[derive(Clone)]
 pub(crate) struct Queue {
     pub(crate) fetcher: Arc<Fetcher>,
@@ -143,7 +144,7 @@ impl Fetcher {
         let topic = |topic: ConsumerSettings| {
             let monitor = consumer.topic(topic.monitor_settings(&client, queues.as_deref()));
             let rule = StartRule {
-                // As in Java. Asking for the first offset of the retry topic would need a further permission.
+                // The retry topic starts at 0, as in the Java client. Querying its first offset would need an extra permission.
                 position: if monitor.settings.is_optional {
                     QueuePosition::Offset(0)
                 } else {
@@ -174,7 +175,7 @@ impl Fetcher {
         }
     }
 
-    /// Pulled messages do not expire, so any number may wait for the limit.
+    /// Sets the rate limit. Pulled messages do not expire, so the rate does not limit how many are buffered.
     pub(super) fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
         self.window.set_max_rate(per_second, usize::MAX);
     }
@@ -184,7 +185,7 @@ impl Fetcher {
         self.topics.iter().for_each(|topic| topic.start.begin());
     }
 
-    /// The monitor of all topics.
+    /// The consumer's status monitor, whose state covers all topics.
     pub(crate) fn monitor(&self) -> &Monitor {
         &self.topics[0].monitor
     }
@@ -193,7 +194,7 @@ impl Fetcher {
         self.window.apply(change)
     }
 
-    /// Adds a queue of the topic with the index `topic`, unless the consumer has it.
+    /// Adds a queue unless it is already assigned. `topic` is an index into `topics`.
     pub(crate) fn assign(self: &Arc<Self>, name: MessageQueue, topic: usize) -> Queue {
         let signals = QueueSignals { broker: self.broker(name.shared_broker()), ..QueueSignals::default() };
         self.update(|buffer| {
@@ -202,7 +203,7 @@ impl Fetcher {
         })
     }
 
-    /// The assigned queues that `filter` accepts, in the order of their names.
+    /// The assigned queues that `filter` accepts, sorted by name.
     pub(crate) fn queues(self: &Arc<Self>, filter: impl Fn(&QueueState) -> bool) -> Vec<Queue> {
         self.window.read(|buffer| {
             buffer.queues().filter(|queue| filter(queue)).map(|queue| self.handle(queue)).collect()
@@ -227,8 +228,7 @@ impl Fetcher {
         queues.into_iter().for_each(|queue| self.update(|buffer| buffer.set_paused(queue, is_paused)));
     }
 
-    /// Ends the pulls. The buffer is closed first, so that each queue that is released from now on is
-    /// counted.
+    /// Stops pulling. The buffer is closed before the tasks are notified, so that the shutdown report counts every queue they release.
     pub(crate) fn close(&self) {
         self.update(|buffer| buffer.close(Phase::Draining));
         self.closing.cancel();
@@ -236,9 +236,7 @@ impl Fetcher {
         self.deliveries.handlers.close();
     }
 
-    /// Ends this consumer for the shutdown of its client. `shut_down` closes the consumer and waits for its
-    /// end. The returned future also waits for the messages that the application holds, and counts them with
-    /// those of the handlers.
+    /// Drains this consumer during the client's shutdown. `shut_down` must close the consumer and wait for it to stop. The returned future also waits for the messages that the application holds, and reports them together with the handlers' messages.
     pub(crate) fn drain_with<F: Future, S: FnOnce() -> F>(
         self: Arc<Self>,
         bound: Duration,
@@ -264,8 +262,7 @@ impl Fetcher {
         }
     }
 
-    /// Runs `main` as the main task. If its runtime drops it, the queues stay in the buffer for the next main
-    /// task, which may never come.
+    /// Wraps the main task, to warn about uncommitted acks if its runtime drops it. The queues then stay in the buffer for a restarted main task, but there may never be one.
     pub(crate) fn guard_acks<F: Future<Output = ()>>(
         self: &Arc<Self>,
         main: F,
@@ -273,7 +270,7 @@ impl Fetcher {
         let mut guard = AckGuard { fetcher: Arc::clone(self), has_ended: false };
         async move {
             main.await;
-            // A commit that has failed was logged, unless the end of the runtime has made it fail.
+            // A failed commit has already been logged, unless it failed because the runtime is shutting down.
             guard.has_ended = !is_runtime_ending();
             drop(guard);
         }
@@ -290,7 +287,7 @@ impl Fetcher {
     }
 }
 
-/// Warns if it is dropped before its task has ended, while the brokers lack acks.
+/// Logs a warning if it is dropped before the main task has completed, while acks are uncommitted.
 struct AckGuard {
     fetcher: Arc<Fetcher>,
     has_ended: bool,
@@ -315,17 +312,17 @@ impl Queue {
         &self.fetcher.topics[self.id.topic]
     }
 
-    /// The address of its master, if the route has one.
+    /// The address of the queue's master, if the route lists one.
     pub(super) fn master(&self) -> Option<Peer> {
         self.fetcher.client.routes.master(self.name.topic(), self.name.broker())
     }
 
-    /// Whether its requests go through Apache's proxy.
+    /// Whether the queue's requests go through Apache's proxy.
     pub(super) fn is_proxied(&self) -> bool {
         self.fetcher.client.routes.cached_whole(self.name.topic()).is_some_and(|route| route.is_from_proxy)
     }
 
-    /// A pull for the first message from `offset` on that passes `filter`. The broker responds at once.
+    /// Builds a pull for the first message from `offset` on that matches `filter`. It is not a long poll.
     pub(super) fn pull_request<'a>(&'a self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
         let namespace = self.fetcher.client.routes.namespace();
         let is_read_only = self.fetcher.settings.is_read_only;
@@ -343,7 +340,7 @@ impl Queue {
         self.fetcher.window.read(|buffer| buffer.get(self.id).map(read))
     }
 
-    /// The number of its messages in the buffer.
+    /// The number of buffered messages in this queue.
     pub(super) fn buffered(&self) -> usize {
         self.read(|state| state.buffered().messages).unwrap_or(0)
     }
@@ -352,10 +349,10 @@ impl Queue {
         self.fetcher.update(|buffer| buffer.update(self.id, change))
     }
 
-    /// Waits until `check` returns a value. `check` runs again after each change of the epoch, the phase or
-    /// the pause. `None` once the queue is removed. Cancel safe.
+    /// Waits until `check` returns a value. `check` runs again whenever the epoch, phase or pause state changes. Returns `None` once the queue is removed. Cancel safe.
     pub(super) async fn until<T>(&self, check: impl Fn(&QueueState) -> Option<T>) -> Option<T> {
         loop {
+            // Register before checking, so that a change in between is not missed.
             let changed = self.signals.changed.notified();
             if let Some(output) = self.read(&check)? {
                 return Some(output);
@@ -366,7 +363,7 @@ impl Queue {
 }
 
 impl Window<Buffer> {
-    /// Changes the buffer, and then sends its signals.
+    /// Changes the buffer, and sends the resulting signals after releasing the lock.
     pub(super) fn apply<T>(&self, change: impl FnOnce(&mut Buffer) -> T) -> T {
         let (output, signals) = self.update(|buffer| (change(buffer), buffer.take_signals()));
         signals.send();

@@ -1,4 +1,4 @@
-//! An asynchronous function of the application, for which one queue waits.
+//! An async application callback, such as `choose_start`, that a queue has to wait for.
 
 use std::{fmt, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
@@ -16,19 +16,19 @@ use crate::{
 /// A function from `A` to `T`. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Hook<A, T> {
-    /// The name of its setting.
+    /// The name of the builder setting, for error messages.
     name: &'static str,
     function: Arc<HookFunction<A, T>>,
 }
 
-/// Its error is the text of the application's error.
+/// The type-erased callback. The application's error is converted to text.
 type HookFunction<A, T> = dyn Fn(A) -> BoxFuture<'static, Result<T, String>> + Send + Sync;
 
-/// For which queue a hook is called, and where its failures go.
+/// The queue for which a hook is called, and where its failures are reported.
 pub(crate) struct HookContext<'a> {
     pub(crate) queue: &'a MessageQueue,
     pub(crate) monitor: &'a SourceMonitor,
-    /// After this time a call is dropped, and has failed.
+    /// A call that takes longer than this is cancelled and counts as failed.
     pub(crate) timeout: Duration,
 }
 
@@ -45,7 +45,7 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
         Self { name, function: Arc::new(function) }
     }
 
-    /// Calls the function until it succeeds. The status and the log show each failure, and a call that takes long.
+    /// Calls the function until it succeeds, with backoff. Failures and slow calls appear in the consumer's status and in the log.
     pub(crate) async fn call(&self, argument: A, context: HookContext<'_>) -> T {
         let report = |reason: String| {
             let queue = context.queue.clone();
@@ -59,6 +59,7 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
                 match timeout(SLOW_CALL, &mut attempt).await {
                     Ok(Ok(output)) => return output,
                     Ok(Err(reason)) => break reason,
+                    // The call is slow, but keeps running.
                     Err(_) => report(format!("it has not returned for {} s", began.elapsed().as_secs())),
                 }
             };
@@ -77,5 +78,5 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
     }
 }
 
-/// After this time a call that still runs is reported.
+/// The interval at which a call that is still running is reported, so that a stalled queue is explained long before the timeout.
 const SLOW_CALL: Duration = Duration::from_secs(3);

@@ -1,15 +1,13 @@
-//! Verifies that a new connection reaches the broker that the cached route names.
+//! Verifies that a new connection reaches the broker listed in the cached route.
 //!
-//! Brokers in containers can swap addresses when they restart. While no name server can be reached, the
-//! cached route then leads to another broker, which serves its own queue of the same number. Its responses
-//! would move our queue, and our commits would skip its messages.
+//! Brokers in containers can swap addresses when they restart. While no name server is reachable, the cached route then leads to another broker, which serves its own queue with the same id. Its responses would corrupt our position, and our commits would skip its messages.
 //!
-//! So a consumer accepts pulls from a connection, and sends offset requests over it, only after one of these:
+//! The puller therefore accepts responses from a connection, and the offset store sends requests over it, only if one of these is true:
 //!
-//! - A name server has just named the address.
-//! - The server has the newest message that the consumer has read from the broker.
+//! - A name server has just confirmed the address.
+//! - The server returns the newest message that the consumer has read from that broker.
 //!
-//! A consumer that has read no message from the broker has nothing to compare, and relies on the route.
+//! A consumer that has not read any message from the broker has nothing to compare, and trusts the route.
 
 use std::sync::{Arc, Weak};
 
@@ -46,14 +44,14 @@ impl AddressCheck for Weak<Fetcher> {
     }
 }
 
-/// Whether the response that `target` has just returned is from the broker of its queue. Cancel safe.
+/// Whether the response that `target` just returned came from the queue's own broker. Cancel safe.
 pub(super) async fn trusts_pulls(target: &PullTarget<'_>) -> bool {
     let Queue { fetcher, name, .. } = target.queue;
     let connection = fetcher.client.bulk.generation(&target.peer);
     matches!(verify(fetcher, name, &target.peer, connection).await, Ok(true))
 }
 
-/// Whether `peer` is a server of the broker of `queue`. A positive result lasts as long as `connection`.
+/// Whether `peer` is the master or a replica of the queue's broker. A positive result is cached for the lifetime of `connection`.
 async fn verify(
     fetcher: &Arc<Fetcher>,
     queue: &MessageQueue,
@@ -97,7 +95,7 @@ async fn is_same_broker(
     has_message
 }
 
-/// Whether a name server has named `peer` for the broker so recently that no other can have started there.
+/// Whether a name server listed `peer` for this broker so recently that no other broker can have started at that address.
 async fn is_in_recent_route(fetcher: &Fetcher, queue: &MessageQueue, peer: &Peer) -> bool {
     let Some(route) = fetcher.client.routes.recent(queue.shared_topic(), MAX_GAP).await else { return false };
     let brokers = route.broker_datas.iter().filter(|broker| broker.broker_name == queue.broker());
@@ -113,7 +111,7 @@ struct KnownMessage {
 }
 
 impl KnownMessage {
-    /// The newest one is the least likely to have expired.
+    /// The newest message read from `broker`, which is the least likely to have expired.
     fn newest(fetcher: &Arc<Fetcher>, broker: &str) -> Option<Self> {
         fetcher.window.read(|buffer| {
             let queues = buffer.queues().filter(|queue| queue.name.broker() == broker);
@@ -126,7 +124,7 @@ impl KnownMessage {
     /// Whether the server at `peer` returns this message. Fails if there is no connection to the server.
     async fn is_at(&self, peer: &Peer) -> Result<bool, OperationError> {
         let Self { ref queue, epoch, message } = *self;
-        // The server is asked as a master, so that a reset which this pull uses up is followed.
+        // Treat the server as the master, so that an offset reset reported to this pull is applied.
         let target = PullTarget {
             queue,
             epoch,
@@ -137,7 +135,7 @@ impl KnownMessage {
         };
         let found = match target.peek(message.offset, &MessageFilter::All).await {
             Ok((status, response)) => Ok(Origin::of(status, &response, message.offset)),
-            // The caller's request would fail in the same way, so the caller reports and retries that.
+            // The caller's own request would fail in the same way, so let the caller report the error and retry.
             Err(error) if error.certainty() == Certainty::NotSent => return Err(error),
             Err(error) => Err(error),
         };

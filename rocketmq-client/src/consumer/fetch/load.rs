@@ -1,4 +1,4 @@
-//! What a consumer that pulls tells the [sampler of its load](load).
+//! Supplies the [load sampler](load) with the fetch engine's lag and bottlenecks. The consumer runs this alongside its queue assignment.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     offsets::Offsets,
 };
 
-/// Keeps the load of the consumer up to date. `awaits_queue` tells whether another member still has a queue of this one. Never ends.
+/// Keeps the consumer's load report up to date. `awaits_queue` returns whether another member still holds a queue that is assigned to this member. Never returns.
 pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool) {
     let observe = || {
         let mut observation = Observation {
@@ -41,11 +41,11 @@ pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool)
     );
 }
 
-/// Reports the backlog that the lag does not include, because another kind of consumer has left it.
+/// Warns about retries left behind by another kind of consumer, which the lag does not include.
 async fn check_retry_topics(fetcher: &Fetcher) {
     let Fetcher { settings, store, topics, .. } = fetcher;
     if settings.is_read_only || store.file.is_some() {
-        // Such a consumer does not work off the messages of its group.
+        // Read-only and broadcasting consumers are not responsible for the group's backlog.
         return;
     }
     let own = if settings.rules.has_retry_topic { OwnRetries::Group } else { OwnRetries::None };
@@ -72,7 +72,7 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
         if first_unfinished.is_some() || wait.is_some() {
             let lag = queue.lag().unwrap_or(0);
             let overtaken = match (&fetcher.settings.order, first_unfinished) {
-                // In queue order, the only later messages that have begun are in the same batch, so none has overtaken it.
+                // In queue order, later messages in progress belong to the same batch, so none has overtaken the first.
                 (Order::Queue, _) | (_, None) => 0,
                 (_, Some(offset)) => queue.tracker.begun_after(offset),
             };
@@ -87,13 +87,13 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
     }
 }
 
-/// The lag of `queue`. That of a broker which has left the route is counted apart, and is zero here.
+/// The lag of `queue`. Zero if its broker has left the route, because that lag is reported separately.
 pub(crate) fn listed_lag(queue: &QueueState, fetcher: &Fetcher) -> Option<u64> {
     let lag = queue.lag()?;
     Some(if lag > 0 && fetcher.client.routes.lacks_broker(&queue.name) { 0 } else { lag })
 }
 
-/// What the next messages of an active queue wait for, unless there is none or they only need a receiver.
+/// What an active queue's next messages are waiting for, and the first blocked offset if known. `None` if there are no such messages, or if they only need a receiver.
 fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<i64>)> {
     if queue.is_paused() {
         return if queue.lag()? > 0 { Some((Bottleneck::Pause, None)) } else { None };
@@ -112,14 +112,14 @@ fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<
     Some((if is_pulling { Bottleneck::Broker } else { Bottleneck::Unknown }, None))
 }
 
-/// Each pull tells the end of its queue. But the lag matters most where pulls have stopped, because the queue is paused, full or stuck.
+/// Periodically queries the end offset of queues that are not being pulled. Pull responses normally report it, but the lag matters most when a queue is paused, full or stuck.
 async fn measure_stalled(fetcher: &Arc<Fetcher>) {
-    // Without the right to ask, the lag of such a queue only stays as it is.
+    // Failures are not logged: without permission for this query, the lag simply keeps its last value.
     let offsets = Offsets::internal(Arc::clone(&fetcher.client)).unlogged().with_replicas();
     let is_stalled = |queue: &QueueState| {
         let max_age = match queue.activity.idle_since {
             Some(_) => LAG_INTERVAL / 2,
-            // Brokers end held requests up to 5 s late.
+            // A long poll is in flight, and the broker may respond up to `HOLD_INTERVAL` after the poll time.
             None => fetcher.topics[queue.id.topic].settings.poll_time + LAG_INTERVAL,
         };
         queue.offset().is_some() && queue.activity.responded.elapsed() > max_age

@@ -1,22 +1,15 @@
-//! How a consumer notices that a queue has lost messages, and where it continues.
+//! Detects that a queue has lost messages at its broker, and decides where to resume.
 //!
-//! After a crash or an election, and in a topic that was created again, new messages get the offsets of lost ones. A consumer that went on at
-//! its offset would skip the new ones.
+//! After a crash or an election, or when a topic is recreated, new messages reuse the offsets of lost messages. A consumer that continued at its old offset would skip them. The puller looks for four signs:
 //!
-//! | evidence | when the consumer looks | where the queue continues |
-//! |---|---|---|
-//! | The offset is before the start of the queue: messages have expired. | Each response tells. | at the first stored message |
-//! | The offset is past the end of the queue. | Each response tells. | at the first new message |
-//! | Another message has the offset of the last one that was pulled. | Before a pull that follows a failure, a change of the server, or a gap: [`LossWatch::before_pull`]. | at the first new message |
-//! | The queue has no message as old as one that was pulled. | Every few seconds after new messages, if the queue begins at 0: [`LossWatch::run`]. | at the first new message |
+//! 1. The offset is before the start of the queue, because messages have expired. Every response shows this.
+//! 2. The offset is past the end of the queue. Every response shows this too.
+//! 3. A different message is stored at the last pulled offset. [`LossWatch::before_pull`] checks this when *contact* was broken: after a failure, a change of server, or a long pause between pulls.
+//! 4. The queue contains no message as old as one that was pulled. [`LossWatch::run`] checks this every few seconds after new messages, if the queue starts at offset 0.
 //!
-//! The last row is for a topic that is created again and outgrows the offset during one pull. No request fails then. The queues at one
-//! broker [share](super::topic_age) that check.
+//! The fourth check catches a topic that is recreated and grows past the old offset during a single pull, in which case no request fails. The queues at one broker [share](super::topic_age) this check. A response counts as evidence only after its server's [`identity`] is verified.
 //!
-//! A response only counts as evidence once the [`identity`] of its server is verified.
-//!
-//! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
-//! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
+//! In the first case, the queue resumes at the oldest stored message. Otherwise it resumes at the first message stored after the lost one. If the consumer has not pulled any message yet, [`first_after_outage`] decides. Both searches read messages with pulls, so they need no extra permission.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -54,7 +47,7 @@ use crate::{
     runtime::{futures::boxed, sync::Mutex, time::Backoff},
 };
 
-/// Watches one queue for lost messages. The task of the queue owns it, and shares it between the pulls and [`run`](Self::run).
+/// Watches one queue for lost messages. The puller's task owns it, and uses it concurrently from the pull loop and from [`run`](Self::run).
 pub(super) struct LossWatch<'a> {
     queue: &'a Queue,
     known: Mutex<KnownMessages>,
@@ -65,19 +58,19 @@ pub(super) struct LossWatch<'a> {
 #[derive(Clone, Debug, Default)]
 struct KnownMessages {
     seek: Option<Epoch>,
-    /// When the first message that was pulled had been stored. The checks have shown that `checked` is in the same topic.
+    /// The store time of the first pulled message. Earlier checks showed that the topic was not recreated between that message and `checked`.
     first_stored_at: Option<SystemTime>,
     /// The last message that was pulled.
     last: Option<StoredMessage>,
-    /// The message up to which no loss is possible. If the queue still has it, the queue has lost none up to `last` either.
+    /// The last message up to which a loss is ruled out. If the queue still contains it, nothing was lost up to `last` either.
     checked: Option<StoredMessage>,
-    /// Whether the broker has refused the check before a pull. Only a read of `checked` makes up for that.
+    /// Whether the broker refused the check before a pull. The periodic check must then reread `checked`; a search by time is not enough.
     needs_read: bool,
     /// The server and the time of the last response, if no request has failed since.
     contact: Option<(Peer, Instant)>,
 }
 
-/// What the pulls report and ask.
+/// Called by the pull loop.
 impl<'a> LossWatch<'a> {
     pub(super) fn new(queue: &'a Queue) -> Self {
         Self {
@@ -87,7 +80,7 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Forgets the known messages if the queue has been moved. Called before the first pull of each epoch.
+    /// Forgets the known messages after a seek. Called before the first pull of each epoch.
     pub(super) fn begin_epoch(&self) {
         let seek = self.queue.read(|state| state.cursor.seek_epoch());
         let mut known = self.known.lock();
@@ -96,7 +89,7 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Records a response of `server`, with the first and the last of its messages.
+    /// Records a response from `server`. `bounds` are its first and last message.
     pub(super) fn pulled(
         &self,
         server: &Peer,
@@ -112,7 +105,7 @@ impl<'a> LossWatch<'a> {
             known.first_stored_at.get_or_insert(first.stored_at);
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
             known.checked = if is_new_queue_possible || known.needs_read {
-                // These messages may be those of a new topic, which only the next check can tell.
+                // These messages may come from a recreated topic, which only the next check can rule out.
                 known.checked.or(Some(first))
             } else {
                 Some(last)
@@ -127,7 +120,7 @@ impl<'a> LossWatch<'a> {
         self.contact.lose();
     }
 
-    /// Whether a pull at `server` would continue the pulls before it without a gap, and so needs no check.
+    /// Whether contact with `server` is unbroken, so that the next pull needs no check.
     pub(super) fn has_contact(&self, server: &Peer) -> bool {
         match &self.known.lock().contact {
             Some((last, at)) if last == server => self.contact.lasts_since(server, *at),
@@ -135,7 +128,7 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Reads the last message again if the contact was broken. Returns the response if that message is gone.
+    /// Rereads the last message if contact was broken. Returns the response if that message is gone.
     ///
     /// A replica is checked, too, because it may have been elected since the route was read.
     pub(super) async fn before_pull(
@@ -150,7 +143,7 @@ impl<'a> LossWatch<'a> {
         }
         match boxed(is_gone(target, last)).await {
             Err(error @ OperationError::Answer { .. }) => {
-                // The flow control of cold data refuses old messages only. New ones must not wait for that.
+                // The broker's cold-data flow control refuses only old messages, and must not delay new ones.
                 self.known.lock().needs_read = true;
                 let Queue { fetcher, name, .. } = self.queue;
                 if fetcher.client.log.is_first_of("read again", name.broker()) {
@@ -162,7 +155,7 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Moves the queue away from `offset`, which is not in the range of the master's `response`, or follows a message that is gone.
+    /// Repositions the queue when `offset` is outside the range in the master's `response`, or when the message before `offset` is gone.
     pub(super) async fn recover(
         &self,
         target: &PullTarget<'_>,
@@ -199,7 +192,7 @@ impl<'a> LossWatch<'a> {
         Ok(())
     }
 
-    /// Passes the messages from `offset` on, which the broker has deleted.
+    /// Skips to `next_offset`, because the broker has deleted the messages at `offset`.
     fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
         if self.queue.update(|state| state.cursor.begin_at(epoch, next_offset)) == Some(true) {
             self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
@@ -207,15 +200,15 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Goes back from `offset` to `next_offset`, or to the first unfinished message if that comes earlier.
+    /// Rewinds from `offset` to `next_offset`, or to the first unfinished message if that is earlier.
     async fn rewind(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        // The buffer may have the only copies of its messages.
+        // The seek discards buffered messages, which may be the only copies left. Let receivers take them first.
         while self.queue.buffered() > 0 {
             sleep(MIN_PAUSE).await;
         }
         let rewind = |state: &mut QueueState| {
             if state.cursor.epoch() != epoch {
-                // The queue has been moved or given up meanwhile.
+                // The queue was repositioned or given up during the wait.
                 return None;
             }
             let next_offset = state.offset()?.min(next_offset);
@@ -229,15 +222,15 @@ impl<'a> LossWatch<'a> {
     }
 }
 
-/// When a queue may search by time again, after its broker has not served that.
+/// The backoff for searches by time, after the broker refused or ignored one.
 struct Searches {
     next: Instant,
     pauses: Backoff,
 }
 
-/// The checks beside the pulls.
+/// The periodic checks, which run concurrently with the pull loop.
 impl LossWatch<'_> {
-    /// Checks the messages that were pulled since the last round. After a failure, the next round asks again. Never ends.
+    /// Periodically checks the messages pulled since the previous round. A failed check is retried in the next round. Never returns.
     pub(super) async fn run(&self) {
         let mut remembered = None;
         let mut searches = Searches { next: Instant::now(), pauses: SEARCH_PAUSES };
@@ -257,7 +250,7 @@ impl LossWatch<'_> {
         }
     }
 
-    /// Reads the message before the pull in flight, for a queue that has pulled none since its `seek`. Returns `None` to be called again.
+    /// Gives a queue that has pulled nothing since `seek` a message to compare with, by reading the message just before the pull offset. Returns `None` if the call should be retried.
     async fn remember_previous(&self, seek: Option<Epoch>) -> Option<()> {
         let (next, idle_since) =
             self.queue.read(|state| (state.cursor.next_offset(), state.activity.idle_since))?;
@@ -274,6 +267,7 @@ impl LossWatch<'_> {
         let found = found.map(|found| StoredMessage::at(offset, found));
         self.queue.update(|state| state.last_read = state.last_read.or(found));
         let mut known = self.known.lock();
+        // A seek or a pulled message during the read takes precedence.
         if known.seek == seek && known.last.is_none() {
             known.last = found;
             known.checked = known.last;
@@ -282,14 +276,14 @@ impl LossWatch<'_> {
         Some(())
     }
 
-    /// Finds out whether the queue still has the message that was checked `before`. If it does not, the next pull looks for that message.
+    /// Checks whether the queue still contains `before.checked`, and interrupts the puller if not. Returns `None` if there was no usable result.
     async fn check(&self, before: KnownMessages, searches: &mut Searches) -> Option<()> {
         let checked = before.checked?;
         let master = PullTarget::master(self.queue)?;
         let may_search = !before.needs_read && Instant::now() >= searches.next;
         let searched = if may_search { is_same_topic(&master, checked, &before).await } else { Ok(false) };
         match &searched {
-            // A busy or unreachable broker may answer in the next round.
+            // A busy or unreachable broker may respond in the next round.
             Err(error) if !is_unserved(error) => return None,
             Ok(true) => searches.pauses.reset(),
             _ => {}
@@ -308,7 +302,7 @@ impl LossWatch<'_> {
         }
         let mut known = self.known.lock();
         if known.seek != before.seek {
-            // The queue has moved during the check, so the result is stale.
+            // There was a seek during the check, so the result is stale.
             return None;
         }
         if before.needs_read {
@@ -329,7 +323,7 @@ impl LossWatch<'_> {
     }
 }
 
-/// Whether the `known` messages, from `checked` on, are certainly of one topic. Asks the master, unless another queue just has.
+/// Whether the topic was certainly not recreated since `checked`. Queries the master, unless another queue's recent result already proves it.
 async fn is_same_topic(
     master: &PullTarget<'_>,
     checked: StoredMessage,
@@ -351,9 +345,9 @@ async fn is_same_topic(
     Ok(is_same)
 }
 
-/// Whether the master has a message from before `known` was pulled, in a queue that begins at 0. If so, the topic was not created again.
+/// Whether the master stores a message at least as old as `known`, in a queue that starts at offset 0. If so, the topic was not recreated.
 ///
-/// The search returns no message, so hosted services do not bill one. In a new queue it names offset 0, at every version.
+/// The search returns no message, so hosted services do not bill for one. For a recreated queue, every broker version returns offset 0.
 async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Result<bool, OperationError> {
     let Queue { fetcher, name, .. } = master.queue;
     let topic = fetcher.client.routes.namespace().qualify(name.topic());
@@ -371,7 +365,7 @@ async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Res
     Ok(named > Some(0))
 }
 
-/// Reads `known` again. Returns the response if the queue ends before that message, or has another one in its place.
+/// Rereads `known`. Returns the response if the queue ends before that message, or stores a different message at its offset.
 async fn is_gone(
     target: &PullTarget<'_>,
     known: StoredMessage,
@@ -379,7 +373,7 @@ async fn is_gone(
     let (found, response) = read_message(target, known.offset).await?;
     let is_gone = match found {
         Some(message) => message.stored_at != known.stored_at,
-        // A message that has only expired leaves the end of the queue behind it.
+        // If the message has merely expired, the queue's end is still past its offset.
         None => response.max_offset <= known.offset,
     };
     Ok(is_gone.then_some(response))
@@ -397,5 +391,5 @@ async fn read_message(
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The pause between periodic checks. One check covers all messages pulled since the previous check.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a queue reads messages again after a search by time was not served. One missing response may be a passing fault.
+/// How long a queue falls back to rereading messages after a search by time was refused or ignored. The first pause is short, because one missing response may be a transient fault.
 const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));

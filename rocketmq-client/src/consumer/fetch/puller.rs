@@ -1,10 +1,10 @@
 //! The task that pulls the messages of one queue.
 //!
-//! The task works in steps. A step finds the position of the queue, checks the filter, or waits for
-//! [room](demand) and pulls from the [chosen server](ServerChoice). Each step returns how it has ended, and
-//! from that the [`Pacer`] sets the time of the next one.
+//! The task that assigns queues spawns one puller per queue. The puller works in steps. A step looks up the queue's offset, validates the filter, or waits for [capacity](demand) and pulls from the [chosen server](ServerChoice). The [`Pacer`] schedules the next step from the outcome.
 //!
-//! The same task ends the delays of failed messages, and runs the [`LossWatch`] of the queue.
+//! A seek, reset or hand-over starts a new *epoch* of the queue, which cancels the current step. Each pull holds a [`Credit`], a reservation of buffer capacity that is released on drop.
+//!
+//! The same task runs the retry timers of failed messages, and the queue's [`LossWatch`].
 
 mod demand;
 mod filter_check;
@@ -58,8 +58,7 @@ use crate::{
     },
 };
 
-/// The task of `queue`: it pulls its messages and ends their delays, until the queue is released. The monitor
-/// knows the queue from this call on.
+/// Returns the task for `queue`, which runs until the queue is released. The queue is registered with the status monitor immediately, before the task is first polled.
 pub(crate) fn run(queue: Queue) -> BoxFuture<'static, ()> {
     let monitor = queue.topic().monitor.source(queue.name.shared_broker());
     boxed(async move {
@@ -74,7 +73,7 @@ pub(crate) fn run(queue: Queue) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Never ends.
+/// Makes failed messages ready when their retry delays expire. Never returns.
 async fn end_delays(queue: &Queue) {
     loop {
         let next = queue.update(|state| state.end_delays(Instant::now())).flatten();
@@ -94,12 +93,11 @@ struct Puller<'a> {
     pacer: Pacer,
     monitor: SourceMonitor,
     choice: ServerChoice,
-    /// The end of the queue, if the last request had a response.
+    /// The queue's end offset, if the last request got a response.
     end: Option<i64>,
     /// When the broker was last in the route.
     last_in_route: Instant,
-    /// The offset that the broker had when `choose_start` has named a position, until the offset of that
-    /// position is known.
+    /// The stored offset that `choose_start` overrode. It is kept for a log line until the chosen position is resolved to an offset.
     overruled: Option<i64>,
 }
 
@@ -138,13 +136,13 @@ impl<'a> Puller<'a> {
         }
     }
 
-    /// Ends when the queue is removed.
+    /// Runs steps until the queue is removed.
     async fn run(mut self) {
         let queue = self.queue;
         let mut last_epoch = None;
         while let Some((epoch, start)) = self.monitor.paused_until(queue.until(QueueState::next_pull)).await {
             if last_epoch != Some(epoch) {
-                // The queue may have moved, so earlier responses say nothing about the next one.
+                // The queue may have been repositioned, so earlier responses do not predict the next one.
                 last_epoch = Some(epoch);
                 self.since = StartTime::now();
                 self.forecast = Forecast::default();
@@ -152,7 +150,7 @@ impl<'a> Puller<'a> {
             }
             let end = tokio::select! {
                 biased;
-                // A seek or a hand-over must not wait for a pull that the broker holds.
+                // A seek or a hand-over must not wait for a long poll.
                 _ = queue.until(|state| (state.cursor.epoch() != epoch).then_some(())) => StepEnd::Interrupted,
                 end = self.step(epoch, start) => end,
             };
@@ -161,7 +159,7 @@ impl<'a> Puller<'a> {
     }
 
     async fn step(&mut self, epoch: Epoch, start: PullStart) -> StepEnd {
-        // Even a timer that is due can take a millisecond.
+        // Skip the timer if possible: even an expired timer can take a millisecond to fire.
         if Instant::now() < self.pacer.due() {
             sleep_until(self.pacer.due()).await;
         }
@@ -177,20 +175,22 @@ impl<'a> Puller<'a> {
         StepEnd::Progress
     }
 
+    /// Resolves `position` to an offset.
     async fn seek(&self, epoch: Epoch, position: QueuePosition) -> Result<(), OffsetError> {
         let offset = self.since.find(&self.queue.fetcher.store, &self.queue.name, position).await?;
         self.queue.update(|state| state.cursor.begin_at(epoch, offset));
         Ok(())
     }
 
+    /// Determines where the queue starts: from the `choose_start` hook, or else from the group's offset.
     async fn start(&mut self, epoch: Epoch) -> Result<(), OffsetError> {
         if let Some(position) = self.chosen_start().await {
-            // The stored offset is only read for the log, so a failure holds up no queue.
+            // The stored offset is read only for the log, so a failure is ignored.
             let store = &self.queue.fetcher.store;
             let stored = store.read(Uncommitted::NotFound, vec![self.queue.name.clone()]).await.pop();
             self.overruled = stored.and_then(Result::ok).flatten();
             self.queue.update(|state| {
-                // A seek or a reset during the hook is the later choice, and stands.
+                // A seek or a reset during the hook is more recent, and takes precedence.
                 if state.cursor.epoch() == epoch {
                     state.choose(position);
                 }
@@ -221,9 +221,10 @@ impl<'a> Puller<'a> {
     }
 
     fn position_failed(&self, error: OffsetError) -> StepEnd {
-        // The route watcher reports a missing route, and ends the task of a queue that was removed.
+        // The route watcher reports a missing route, and stops the puller of a removed queue.
         let is_reported = match error {
             OffsetError::Route(_) => false,
+            // A queue that the application chose is never removed, so a lasting absence is reported here.
             OffsetError::NoSuchQueue => {
                 self.queue.topic().monitor.settings.brokers.is_some() && self.pacer.has_lasting_failure()
             }
@@ -244,7 +245,7 @@ impl<'a> Puller<'a> {
         if let Some(stored) = self.overruled.take()
             && stored != offset
         {
-            // An operator who has reset the group would otherwise never learn why that had no effect.
+            // Tell operators why resetting the group's offset has no effect.
             log_move(&queue.name, Some(stored), offset, "chosen");
         }
         if self.filter == FilterState::Unchecked {
@@ -256,7 +257,7 @@ impl<'a> Puller<'a> {
             _ => None,
         };
         let credit = self.reserve(offset, backlog.is_some()).await;
-        // The wait for room can be long, so the route is read after it.
+        // The wait for capacity can be long, so the route is read afterwards.
         let now = Instant::now();
         let Some((id, peer)) = self.server(now) else { return self.no_server() };
         self.pacer.record_pull(now);
@@ -276,11 +277,12 @@ impl<'a> Puller<'a> {
         let result = tokio::select! {
             biased;
             result = self.request(&target, asked, may_be_held) => result,
+            // Releases a trial's reservation if the broker is unresponsive. The request continues.
             never = credit.lapse(&queue.fetcher.client.bulk, &target.peer) => match never {},
         };
         drop(in_flight);
         if result.is_ok() && !identity::trusts_pulls(&target).await {
-            // The response may be about another broker's queue, so it must not move this one.
+            // The response may describe another broker's queue, so it is discarded.
             return self.no_server();
         }
         self.pull_ended(&target, asked, credit, result).await
@@ -301,12 +303,12 @@ impl<'a> Puller<'a> {
         if !target.is_master() {
             let has_master = || target.queue.master().is_some();
             match status {
-                // A replica may be behind, so only the master may move the queue.
+                // A replica may lag behind, so only the master may reposition the queue.
                 PullStatus::OffsetReset | PullStatus::OffsetInvalid => {
                     let end = self.leave_replica();
                     return if has_master() { end } else { self.no_server() };
                 }
-                // The replica ends at the offset, and the master may not.
+                // The replica has no more messages, but the master may.
                 PullStatus::NotFound | PullStatus::NoneMatches
                     if response.next_offset <= asked.offset && has_master() =>
                 {
@@ -321,16 +323,16 @@ impl<'a> Puller<'a> {
             PullStatus::NoneMatches => self.take_in(target, asked, Bytes::new(), &response),
             PullStatus::NotFound => {
                 let end = self.take_in(target, asked, Bytes::new(), &response);
-                // After a trial, the pull that the broker holds follows at once.
+                // A trial only tests whether the queue is empty, so the long poll follows without a pause.
                 if credit.is_trial { StepEnd::Progress } else { end }
             }
-            // The request has already moved the queue to the operator's offset.
+            // `resets::pull` has already applied the operator's offset.
             PullStatus::OffsetReset => StepEnd::Interrupted,
             PullStatus::OffsetInvalid => {
-                // The search can take many requests, during which other queues need the room.
+                // Recovery can take many requests, and other queues need the capacity in the meantime.
                 drop(credit);
                 match boxed(self.loss.recover(target, asked.offset, response)).await {
-                    // The broker may reject the next offset as well.
+                    // Back off, because the broker may reject the new offset as well.
                     Ok(()) => StepEnd::Failed,
                     Err(error) => self.request_failed(error),
                 }
@@ -338,7 +340,7 @@ impl<'a> Puller<'a> {
         }
     }
 
-    /// Whether several pulls would help, and no check is due before them.
+    /// Whether pipelining would help, and no check has to run first.
     fn may_pipeline(&self, target: &PullTarget<'_>) -> bool {
         if self.forecast.depth.requests().min(target.max_pulls()) <= 1 {
             return false;
@@ -351,8 +353,7 @@ impl<'a> Puller<'a> {
         self.filter == FilterState::Valid && self.loss.has_contact(&target.peer)
     }
 
-    /// Pulls with several requests in flight, until none is left, one fails, or another server is to be
-    /// asked. `chosen` is when the server of `target` was chosen.
+    /// Pulls with several requests in flight, until the pipeline is empty, a request fails, or the preferred server changes. `chosen` is when the server in `target` was selected.
     async fn pull_backlog(
         &mut self,
         target: &PullTarget<'_>,
@@ -372,7 +373,7 @@ impl<'a> Puller<'a> {
             self.responded(&response, chosen);
             self.pacer.record_progress();
             self.add(target, pulled, &response, round_trip);
-            // The credit is kept until here, or another queue could take the room of these messages.
+            // Release the reservation only now, or another queue could claim the capacity that these messages use.
             drop(credit);
             chosen = Instant::now();
             match self.server(chosen) {
@@ -383,14 +384,14 @@ impl<'a> Puller<'a> {
         }
     }
 
-    /// Records the response of a server that was chosen at `chosen`.
+    /// Records a response from a server that was selected at the time `chosen`.
     fn responded(&mut self, response: &PullResponse, chosen: Instant) {
         self.monitor.responded();
         self.end = Some(response.max_offset);
         self.choice.suggest(response.suggested_broker, chosen);
     }
 
-    /// Continues at the master.
+    /// Switches back to the master.
     fn leave_replica(&mut self) -> StepEnd {
         self.choice = ServerChoice::avoiding_replicas(Instant::now());
         StepEnd::Progress
@@ -400,7 +401,7 @@ impl<'a> Puller<'a> {
         self.end = None;
         self.forecast.depth.fall_back(Instant::now());
         if target.is_master() || target.id != self.choice.id() {
-            // A replica that nobody has suggested stands in for a server that is gone.
+            // There is no fallback: this is the master, or a replica that substitutes for a missing server.
             return self.request_failed(error);
         }
         tracing::warn!(
@@ -410,7 +411,7 @@ impl<'a> Puller<'a> {
         self.leave_replica()
     }
 
-    /// Waits until the queue and the buffer have room for messages from `offset` on.
+    /// Waits until both the queue's share and the whole buffer have capacity for a pull from `offset`.
     async fn reserve(&mut self, offset: i64, has_backlog: bool) -> Credit<'a, Buffer> {
         let max = demand::wait(self.queue, offset).await;
         let expected = if has_backlog {
@@ -422,7 +423,7 @@ impl<'a> Puller<'a> {
         self.queue.fetcher.window.reserve(max, expected).await
     }
 
-    /// The id and the address of the server to ask.
+    /// The broker id and address of the server to pull from.
     fn server(&mut self, now: Instant) -> Option<(i64, Peer)> {
         let Queue { fetcher, name, .. } = self.queue;
         let server = fetcher.client.routes.reader(name.topic(), name.broker(), self.choice.id())?;
@@ -441,7 +442,7 @@ impl<'a> Puller<'a> {
 
     fn request_failed(&self, error: OperationError) -> StepEnd {
         if matches!(error, OperationError::Transport(_)) {
-            // The broker may have been killed, and have lost the last commits.
+            // The broker may have been killed, losing its most recent commits.
             self.queue.update(|state| state.stored.lose_contact(Instant::now()));
         }
         let error = ReceiveError::at(&self.monitor.broker, error);
@@ -460,8 +461,7 @@ impl<'a> Puller<'a> {
         StepEnd::Progress
     }
 
-    /// Pulls, with the checks that are due. The offset is also invalid if the messages before it are no
-    /// longer those that were pulled.
+    /// Sends one pull, along with any loss or filter check that is due. Also returns `OffsetInvalid` if the previously pulled message was lost or replaced.
     async fn request(
         &mut self,
         target: &PullTarget<'_>,
@@ -482,7 +482,7 @@ impl<'a> Puller<'a> {
         Ok((status, response))
     }
 
-    /// Puts the messages of the response to a single pull into the buffer, and learns from it.
+    /// Buffers the response to a single pull, and updates the forecast.
     fn take_in(
         &mut self,
         target: &PullTarget<'_>,
@@ -495,7 +495,7 @@ impl<'a> Puller<'a> {
         self.responses.record(bytes, &self.queue.fetcher.window);
         let pulled = read(self.queue, body, asked.offset, response);
         let has_advanced = pulled.next_offset > asked.offset || !pulled.entries.is_empty();
-        // The offsets of a static topic can have holes.
+        // Pipeline only during a backlog, and never for a static topic, whose offsets can have holes.
         if pulled.next_offset < pulled.end && response.offset_delta.is_none() {
             self.forecast.arrived(asked, self.queue.buffered(), now);
             self.forecast.learn(asked, &pulled, bytes);
@@ -515,14 +515,14 @@ impl<'a> Puller<'a> {
     ) {
         if !pulled.entries.is_empty() {
             self.queue.topic().statistics.pulled(pulled.entries.len(), round_trip);
-            // A failure that lasts is reported again.
+            // Messages are arriving, so discard the pending error. A persistent failure is reported again.
             drop(self.queue.fetcher.window.take_failure());
         }
         self.pacer.record_success();
         let bounds = pulled.bounds;
         let is_current = self.queue.update(|state| {
             if state.activity.server.replace(target.peer.clone()).is_some_and(|last| last != target.peer) {
-                // A new master or a replica may lack the offset.
+                // A new master or a replica may lack the committed offset, so recommit it.
                 state.stored.repeat();
             }
             let is_current = state.cursor.epoch() == target.epoch;

@@ -1,4 +1,4 @@
-//! Reading the messages of a response to a pull.
+//! Decodes a pull response into buffer entries.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use crate::{
     protocol::consume::pull::PullResponse,
 };
 
-/// Reads the response to a pull of `queue` from `offset` on. Messages that the filter rejects are left out.
+/// Decodes the response to a pull from `offset`. Messages that the filter rejects are left out.
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
     let (settings, name) = (&queue.topic().settings, &queue.name);
     let in_response = match response.offset_delta {
@@ -53,10 +53,9 @@ fn stored(entry: &BufferEntry) -> Option<StoredMessage> {
     Some(StoredMessage { offset: entry.offset, stored_at, store_host })
 }
 
-/// The entries, and the offset for the next pull.
+/// Returns the entries and the offset for the next pull.
 ///
-/// After an entry with an impossible length, the messages behind it cannot be found. So the next pull begins there, or behind it if it is the first
-/// one.
+/// A record with an invalid length hides all records after it. The next pull therefore starts at that record, or just after it if it is the first in the response.
 fn read_packed(
     messages: impl Iterator<Item = Result<PackedMessage, CorruptMessage>>,
     queue: &MessageQueue,
@@ -79,7 +78,7 @@ fn read_packed(
                 if hides_the_rest && read_to > offset {
                     return (entries, read_to);
                 }
-                // Its offset may be corrupt as well, and must not move the position past other messages.
+                // The record's offset may be corrupt too, and must not move the position past other messages.
                 let claimed = error
                     .queue_offset()
                     .map(|stored| stored.saturating_add(response.offset_delta.unwrap_or(0)));
@@ -145,7 +144,7 @@ mod tests {
         })
     }
 
-    /// The offsets of the messages in `records`, which a pull from offset 5 has returned with the next offset 20, and the offset for the next pull.
+    /// Decodes `records` as the response to a pull from offset 5 with next offset 20. Returns the messages' offsets and the offset for the next pull.
     fn offsets(records: &[Vec<u8>]) -> (Vec<i64>, i64) {
         let (messages, next_offset) = read(records.concat().into(), &queue(), 5, &response(None));
         (messages.iter().map(ReceivedMessage::queue_offset).collect(), next_offset)
@@ -174,7 +173,7 @@ mod tests {
         let (mut magic, mut body) = (record(6), record(7));
         magic[4] = 0;
         body[90] ^= 1;
-        // Its offset, too.
+        // Corrupt the record's offset too.
         body[24] = 1;
         assert_eq!(offsets(&[record(5), magic, body, record(9)]), (vec![5, 9], 20));
     }

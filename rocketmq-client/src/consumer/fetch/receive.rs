@@ -1,4 +1,13 @@
-//! Handing out the messages of the buffer: one by one, in batches, and to handlers.
+//! Delivers buffered messages to the application: one at a time, in batches, or to handlers.
+//!
+//! The generic `receive` and `run` loops in `consumer::delivery` call this module through two traits:
+//!
+//! - [`DeliverySource`] takes messages from the buffer. It runs in the application's task and never fetches: the pullers fill the buffer in the background.
+//! - [`Supervisor`] runs in a handler's worker. It cancels the handler if the queue is released or reset, and acks or fails the message afterwards.
+//!
+//! Each message taken is wrapped in a [`Fetched`] with a [`Ticket`], which identifies it to the buffer. Dropping a `Fetched` that has not reached the application returns the message to the buffer. This is what makes receiving cancel safe.
+//!
+//! A *draining* queue is being given up. It may still deliver messages that later messages have overtaken, so that its next owner gets no duplicates.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -36,8 +45,7 @@ use crate::{
     observe::ConsumerObserver,
 };
 
-/// The buffer of a consumer, as receivers use it. Each receive first calls `ensure_running`, which starts the
-/// tasks of the consumer.
+/// The receivers' view of a consumer's buffer. Each receive first calls `ensure_running`, which starts the consumer's tasks if necessary.
 pub(crate) struct FetchSource<'a, F> {
     pub(crate) fetcher: &'a Arc<Fetcher>,
     pub(crate) ensure_running: F,
@@ -51,10 +59,12 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         let fetcher = self.fetcher;
         let window = &self.fetcher.window;
         (self.ensure_running)();
+        // Fast path: a message is ready, so no wake-ups need to be set up.
         if let Some(next) = fetcher.try_next() {
             return next;
         }
         loop {
+            // Register for wake-ups before checking the buffer, so that none is missed in between.
             let arrived = window.arrived();
             let is_closed = fetcher.closing.is_cancelled();
             // After the close, any buffer update may be the one that finishes draining the last queue.
@@ -83,6 +93,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 biased;
                 () = window.wait(arrived) => {}
                 () = closed_or_changed => {}
+                // Restarts the consumer's tasks if their runtime shuts down during the wait.
                 never = fetcher.task.keep_running(&self.ensure_running) => match never {},
             }
         }
@@ -91,7 +102,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     async fn begin_batch(&self, receiver: Receiver, batch: &mut Batch<Fetched>) -> Result<(), ReceiveError> {
         let fetcher = self.fetcher;
         let size = batch.max.get();
-        // An update wakes all waiting batches, so it is made only when it changes something.
+        // An ordered batch comes from one queue, whose share of the buffer may have to grow. An update wakes all waiting batches, so check with a read first.
         if fetcher.settings.is_ordered() && fetcher.window.read(|buffer| buffer.should_grow_for(size)) {
             fetcher.update(|buffer| buffer.grow_for(size));
         }
@@ -99,6 +110,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         Ok(())
     }
 
+    /// Removes stale messages from `batch` and adds ready ones. Returns whether the batch should wait for more.
     fn fill(&self, batch: &mut Batch<Fetched>) -> bool {
         let fetcher = self.fetcher;
         // The phase of a message's queue, or `None` if the message is stale: its queue was repositioned, paused or given up while the batch was waiting.
@@ -117,6 +129,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 return false;
             }
         } else {
+            // An error stays in the buffer for the next receive. A started batch does not wait for the rate limit; its messages delay later receives instead.
             let is_message = |content: &EntryContent| !matches!(content, EntryContent::Failure(_));
             let now = Instant::now();
             while !batch.is_full()
@@ -132,7 +145,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         !fetcher.holds_span(batch)
     }
 
-    /// The messages of an ordered batch have already waited while the batches of other queues were filling.
+    /// For an ordered batch from a queue that has caught up, the wait counts from when the messages arrived. They have already waited while batches from other queues were filling.
     fn batch_deadline(&self, first: &Fetched, wait: Duration) -> Option<Instant> {
         let since = self.fetcher.window.read(|buffer| buffer.get(first.ticket.queue)?.caught_up_since());
         match since {
@@ -146,6 +159,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     }
 
     fn put_back(&self, deliveries: Vec<Fetched>) {
+        // `Fetched::drop` returns each message to the buffer.
         drop(deliveries);
     }
 
@@ -179,9 +193,10 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
 }
 
 impl Fetcher {
+    /// Takes the next message or queue error without waiting. Returns `None` if nothing is ready, or if the rate limit does not allow a message yet.
     fn try_next(self: &Arc<Self>) -> Option<Result<Fetched, ReceiveError>> {
         let now = Instant::now();
-        // A hand-over waits for the messages of a draining queue, so they do not wait for the rate limit.
+        // Messages from a draining queue bypass the rate limit, because a hand-over is waiting for them.
         let begin = |buffer: &mut Buffer, is_due: bool| {
             if is_due || buffer.prefer_draining() { buffer.next(now, |_| true) } else { None }
         };
@@ -194,6 +209,7 @@ impl Fetcher {
         }
     }
 
+    /// Runs `take` under the buffer's lock, and sends the resulting signals after unlocking. The closure's second argument says whether the rate limit allows a message at `now`.
     fn take<T>(&self, now: Instant, take: impl FnOnce(&mut Buffer, bool) -> Option<T>) -> Option<T> {
         let mut signals = DueSignals::default();
         let output = self.window.take(now, |buffer, is_due| {
@@ -205,8 +221,7 @@ impl Fetcher {
         output
     }
 
-    /// Turns an entry that was taken from the buffer into a message or an error. An unreadable message is
-    /// reported and finished, and gives `None`.
+    /// Unpacks an entry taken from the buffer into a message or an error, outside the lock. An unreadable message is reported and finished, and yields `None`.
     fn open(
         self: &Arc<Self>,
         (ticket, content): (Ticket, EntryContent),
@@ -231,8 +246,7 @@ impl Fetcher {
         failure.map(Err)
     }
 
-    /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have
-    /// freed a key: the caller then calls again.
+    /// Extends an ordered batch with messages from its queue. Returns true if the caller must call again, because skipping an unreadable message may have released an ordering key.
     fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
         let Some(first) = batch.iter().next().map(|it| it.ticket) else { return false };
         let now = Instant::now();
@@ -250,8 +264,7 @@ impl Fetcher {
         false
     }
 
-    /// Whether other queues would wait in vain for an ordered batch: the batch's queue has no more messages,
-    /// or the others fill the buffer.
+    /// Whether waiting for an ordered batch to fill would only delay other queues.
     fn delays_other_queues(&self, batch: &Batch<Fetched>) -> bool {
         let Some(id) = batch.iter().next().map(|first| first.ticket.queue) else { return false };
         if self.window.read(|buffer| buffer.delays_backlog(id, batch.max.get())) {
@@ -264,7 +277,7 @@ impl Fetcher {
         self.window.read(is_idle) && self.window.is_full()
     }
 
-    /// Whether a queue cannot be read further until a message of `batch` is finished.
+    /// Whether a message in `batch` has stalled its queue at `max_span`. That queue cannot be pulled until the batch is processed.
     fn holds_span(&self, batch: &Batch<Fetched>) -> bool {
         if self.settings.max_span.is_none() {
             return false;
@@ -328,17 +341,20 @@ impl Supervisor for Fetcher {
         deliveries: &[Fetched],
         process: impl Future<Output = T> + Send,
     ) -> Option<T> {
-        // The handler is polled first, so one that has ended does not count as stopped.
+        // The handler is polled first, so a handler that has completed does not count as stopped.
         match select(pin!(process), pin!(until_stopped(deliveries))).await {
             Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,
         }
     }
 
+    /// Acks or fails a message after its handler has run. `in_progress` records the outcome when it is dropped.
     async fn conclude(&self, delivery: Fetched, processed: &Processed, mut in_progress: InProgress) {
         let failure = match processed {
+            // The handler was stopped. Dropping `delivery` returns the message to the buffer.
             None => return,
             Some(Ok(())) => {
+                // The ack is unconfirmed if the queue was released while the handler ran.
                 in_progress.outcome =
                     Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
                 return;
@@ -352,11 +368,12 @@ impl Supervisor for Fetcher {
             &failure.reason,
         );
         let queue = queue_of(&delivery);
-        // This future is boxed below, so that the task of each worker stays small.
+        // This future is boxed below, to keep each worker's task small.
         let failed = async {
             tokio::select! {
                 biased;
                 _ = delivery.fail(failure.action(), &failure.reason) => {}
+                // The queue's next owner receives the message anyway, so stop sending the copy.
                 () = until_released(queue) => {}
             }
         };
@@ -369,36 +386,40 @@ fn queue_of(delivery: &Fetched) -> Option<Queue> {
     fetcher.window.read(|buffer| buffer.get(delivery.ticket.queue).map(|queue| fetcher.handle(queue)))
 }
 
+/// Waits until the queue is released or removed. `None` stands for a queue that is already removed.
 async fn until_released(queue: Option<Queue>) {
     if let Some(queue) = queue {
         queue.until(|queue| (queue.phase() >= Phase::Released).then_some(())).await;
     }
 }
 
-/// Waits until the handler of `deliveries` has to be stopped for the sake of one of their queues.
+/// Waits until the handler of `deliveries` must be cancelled because of any of their queues.
 async fn until_stopped(deliveries: &[Fetched]) {
     if let [delivery] = deliveries {
         return stopped(delivery).await;
     }
+    // It is enough to watch one message per queue.
     let mut queues = BTreeSet::new();
     let firsts = deliveries.iter().filter(|delivery| queues.insert(delivery.ticket.queue));
     let stops = Vec::from_iter(firsts.map(|delivery| Box::pin(stopped(delivery))));
     select_all(stops).await;
 }
 
-/// Waits until the handler of `delivery` has to be stopped, because its queue was released or moved.
+/// Waits until the handler of `delivery` must be cancelled, because its queue was released or reset.
 async fn stopped(delivery: &Fetched) {
     let Fetched { fetcher, ticket, .. } = delivery;
-    // The wait begins under the lock, so it misses no change after this look at the queue.
+    // The `Notified` is created under the lock, so no change after this check is missed.
     let watch = |buffer: &Buffer| match buffer.get(ticket.queue) {
         Some(queue) if queue.phase() < Phase::Released => {
             Some((Arc::clone(&queue.signals.changed).notified_owned(), queue.stop_time(*ticket)))
         }
+        // The queue was released or removed.
         Some(_) | None => None,
     };
     while let Some((changed, stop_time)) = fetcher.window.read(watch) {
         match stop_time {
             None => changed.await,
+            // The queue was reset, and the handler has a grace period until `at`.
             Some(at) => tokio::select! {
                 () = changed => {}
                 () = Box::pin(sleep_until(at)) => return,
@@ -406,8 +427,7 @@ async fn stopped(delivery: &Fetched) {
         }
     }
     if fetcher.settings.lets_handlers_finish {
-        // The next owner repeats the message anyway. Stopping the handler would only leave its work half
-        // done.
+        // The next owner receives the message anyway, and cancelling the handler would leave its work half done. Only the shutdown deadline stops it.
         fetcher.stopping.cancelled().await;
     }
 }

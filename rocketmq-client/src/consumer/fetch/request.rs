@@ -1,4 +1,4 @@
-//! One pull request.
+//! Sends single pull requests to a master, a replica or a proxy, for the puller and for the loss and identity checks.
 
 use std::time::Duration;
 
@@ -23,21 +23,21 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// A queue at one server.
+/// A queue, and the server to pull it from.
 pub(super) struct PullTarget<'a> {
     pub(super) queue: &'a Queue,
-    /// The epoch in which the queue was when it decided to ask.
+    /// The queue's epoch when the pull was planned. A seek or hand-over since then makes the response stale.
     pub(super) epoch: Epoch,
     /// The broker id of the server.
     pub(super) id: i64,
     pub(super) peer: Peer,
-    /// Whether the server is a proxy, which [drops responses](dropped).
+    /// Whether the server is a proxy, which can [drop responses](dropped).
     pub(super) is_proxy: bool,
     pub(super) options: CallOptions,
 }
 
 impl<'a> PullTarget<'a> {
-    /// The master, for requests beside the pulls. `None` if the queue has none, or was removed.
+    /// Targets the master, for checks outside the pull loop. `None` if the queue has no master or was removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
         let (epoch, options) = (queue.read(|state| state.cursor.epoch())?, until_silence());
@@ -48,7 +48,7 @@ impl<'a> PullTarget<'a> {
         self.id == BrokerData::MASTER
     }
 
-    /// The most pulls of the queue that may be in flight.
+    /// The maximum number of pulls in flight for this queue.
     pub(super) fn max_pulls(&self) -> usize {
         let fetcher = &self.queue.fetcher;
         if self.is_proxy && fetcher.client.for_consumers.dropped.are_recent() {
@@ -58,7 +58,7 @@ impl<'a> PullTarget<'a> {
         }
     }
 
-    /// Asks for up to `messages` from `offset` on. The broker holds the request while it has none.
+    /// Long-polls for up to `messages` messages from `offset`. The broker holds the request while it has none.
     pub(super) async fn pull(&self, offset: i64, messages: usize) -> PullResult {
         let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
@@ -74,17 +74,17 @@ impl<'a> PullTarget<'a> {
         tokio::select! {
             biased;
             result = self.send_once(request, self.options) => result,
-            // Boxed, so that the future of a pull at a broker stays small.
+            // Recovers from a response that a proxy dropped. Boxed to keep the future small for direct pulls.
             result = async { boxed(check()).await }, if self.is_proxy => result,
         }
     }
 
-    /// The same for messages that are already stored. The broker responds at once.
+    /// Pulls messages that are already stored. The broker responds immediately.
     pub(super) async fn pull_stored(&self, offset: i64, messages: usize) -> PullResult {
         self.send(self.request_for(offset, messages), options_with(Duration::ZERO)).await
     }
 
-    /// Asks for the first message from `offset` on that passes `filter`. The broker responds at once.
+    /// Pulls the first message from `offset` on that matches `filter`. The broker responds immediately.
     pub(super) fn peek(&self, offset: i64, filter: &'a MessageFilter) -> BoxFuture<'_, PullResult> {
         boxed(async move { self.send(self.queue.pull_request(offset, filter), self.options).await })
     }
@@ -94,7 +94,7 @@ impl<'a> PullTarget<'a> {
         PullRequest { max_messages, ..self.queue.pull_request(offset, &self.queue.topic().settings.filter) }
     }
 
-    /// Sends a pull that is not held.
+    /// Sends a pull that is not a long poll. Behind a proxy, the pull is resent if a later probe gets its response first, because the proxy has then probably dropped the pull's response.
     async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         if self.is_proxy {
             let send = || self.send_once(request.clone(), options);
@@ -108,7 +108,7 @@ impl<'a> PullTarget<'a> {
         self.send_once(request, options).await
     }
 
-    /// Asks for the end of the queue, on the connection of the pulls.
+    /// Queries the queue's end offset, on the same connection as the pulls.
     fn probe(&self) -> BoxFuture<'_, Result<Option<i64>, OperationError>> {
         boxed(async move {
             let (client, name) = (&self.queue.fetcher.client, &self.queue.name);
@@ -120,7 +120,7 @@ impl<'a> PullTarget<'a> {
 
     fn report_drop(&self) {
         let (fetcher, peer) = (&self.queue.fetcher, &self.peer);
-        // The response may have named a reset.
+        // The dropped response may have reported an offset reset.
         self.queue.update(|state| state.stored.watch(Instant::now()));
         if fetcher.client.log.is_due(&format!("dropped {peer}")) {
             tracing::warn!(group = %fetcher.group, %peer, remedy = dropped::REMEDY, "the proxy seems to drop responses: pulls are repeated");
@@ -143,7 +143,7 @@ impl<'a> PullTarget<'a> {
         let (transport, offset) = (&self.queue.fetcher.client.bulk, request.queue_offset);
         let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
         let (status, response) = PullRequest::outcome(&completed.response)?;
-        // A replica may lack messages that its master has, and then names a next offset that skips them.
+        // A replica may lack messages that its master has, and then returns a next offset that skips them.
         let has_offset = (response.min_offset..=response.max_offset).contains(&offset);
         Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))
     }

@@ -1,14 +1,13 @@
-//! How a consumer that pulls learns that an operator has reset the offset of a queue.
+//! Detects and applies an operator's reset of a queue's offset.
 //!
-//! | evidence | brokers | what follows |
-//! |---|---|---|
-//! | The broker sends the new offsets to each member. | before 5.2 | The queue moves: [`follow_pushed`]. |
-//! | The response to a pull names the new offset. Only one pull is told. | since 5.2 | The queue moves, also if that pull was abandoned: [`pull`]. |
-//! | The broker ignores a commit, because no pull has been told yet. | since 5.2 | The consumer pulls at once: [`ask`]. |
-//! | The stored offset is not the last commit. | all | The consumer pulls at once. If that pull is not told, the [`verdict`] applies: [`check`]. |
+//! A consumer can learn of a reset in four ways:
 //!
-//! The stored offset is read for two kinds of queue. An *idle* queue makes no pulls, because it is full or paused. A *watched* queue may have
-//! a pull at the broker whose response nobody reads: one of its previous owner, or of a connection that has ended. That pull uses a reset up.
+//! - Before version 5.2, the broker pushes the new offsets to each member. [`follow_pushed`] applies them.
+//! - Since 5.2, the broker reports the new offset in exactly one pull response. [`pull`] applies it, even if that pull was cancelled.
+//! - Since 5.2, the broker ignores commits until it has reported the reset. The commit loop then calls [`ask`], which pulls immediately.
+//! - With any version, the stored offset can differ from the last commit. The commit loop calls [`check`], which then pulls immediately. If that pull reports no reset, the [`verdict`] decides.
+//!
+//! The stored offset is polled for two kinds of queue. An *idle* queue sends no pulls, because it is full or paused. A *watched* queue may have an orphaned pull at the broker, from its previous owner or from a closed connection. The broker could report the reset to that pull, whose response nobody reads.
 
 mod verdict;
 
@@ -43,15 +42,15 @@ use crate::{
     runtime::futures::{BoxFuture, boxed, join_all},
 };
 
-/// Follows a reset that a broker has sent to the consumers. A queue that the consumer does not have yet begins there.
+/// Applies a reset that a broker pushed to the consumers. A queue that is not assigned yet will start at that offset.
 ///
-/// The operator's tool also stores the offset, so the queue may have followed since the request has `arrived`.
+/// The operator's tool also stores the offset, so the reset may already have been applied since the broker's request `arrived`.
 pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: i64, arrived: Instant) {
     let moved_from = fetcher.update(|buffer| {
         let queue = buffer.find(&name).and_then(|id| buffer.get(id));
         let last_reset = queue.and_then(|queue| queue.last_reset);
         if last_reset.is_some_and(|last| last.offset == next_offset && last.at > arrived) {
-            // Following it twice would repeat the messages since then.
+            // Applying the reset twice would redeliver the messages delivered in between.
             return None;
         }
         let offset = queue.and_then(QueueState::offset);
@@ -63,8 +62,7 @@ pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: 
     }
 }
 
-/// Sends `request` to the master at `peer`, and follows a reset that the response names. That also happens if this future is dropped or
-/// has timed out. `asked` is the epoch in which the queue has decided to pull.
+/// Sends `request` to the master at `peer`, and applies any reset that the response reports. If this future is dropped or times out, a spawned task does the same for the late response. `asked` is the queue's epoch when the pull was planned.
 pub(super) async fn pull(
     queue: &Queue,
     asked: Epoch,
@@ -83,6 +81,7 @@ pub(super) async fn pull(
     Ok((status, response))
 }
 
+/// Applies a reset from a late response. The weak reference avoids keeping a dropped consumer's buffer alive.
 async fn follow_late(late: LateAnswer, window: Weak<Window<Buffer>>, id: QueueId, asked: Epoch) {
     if let Some(response) = late.wait().await
         && let Ok((PullStatus::OffsetReset, reset)) = PullRequest::outcome(&response)
@@ -106,14 +105,14 @@ fn follow_told(window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: 
     }
 }
 
-/// Makes a pull that the broker does not hold. If that pull is told of a reset, the queue follows.
+/// Sends a pull that returns immediately, only to collect and apply a pending reset.
 pub(super) async fn ask(queue: &Queue) {
     if let Some((epoch, Some(offset))) =
         queue.read(|state| (state.cursor.epoch(), state.cursor.next_offset()))
         && let Some(master) = queue.master()
     {
         let request = queue.pull_request(offset, &MessageFilter::All);
-        // The regular pulls report a broker that fails.
+        // Errors are ignored, because the regular pulls report a failing broker.
         drop(pull(queue, epoch, &master, request, until_silence()).await);
     }
 }
@@ -128,14 +127,14 @@ pub(super) fn needs_regular_check(queue: &QueueState, now: Instant) -> bool {
     is_idle || needs_check_before_commit(queue)
 }
 
-/// Whether a commit could replace a stored offset that `queue` has not seen.
+/// Whether a commit for `queue` could overwrite a stored offset that the consumer has not seen.
 pub(super) const fn needs_check_before_commit(queue: &QueueState) -> bool {
     queue.stored.is_watched() || queue.stored.is_provisional || queue.stored.is_unread
 }
 
-/// Reads the offsets that the masters have stored for `queues`, which belong to one consumer, and acts on unexpected ones.
+/// Reads the stored offsets of `queues` from their masters, and handles unexpected values. All queues must belong to one consumer.
 ///
-/// The caller holds the commit locks of their brokers, so no commit is in flight.
+/// The caller must hold the brokers' commit locks, so that no commit is in flight.
 pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
     boxed(async move {
         let Some(store) = queues.first().map(|queue| Arc::clone(&queue.fetcher.store)) else { return };
@@ -146,13 +145,14 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
             store.read(Uncommitted::NotFound, queues.iter().map(|queue| queue.name.clone()).collect()).await;
         let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
             if offset.as_ref().is_err_and(|error| error.certainty() == Certainty::NotSent) {
+                // The broker was not reached, so `is_unread` keeps its value.
                 return None;
             }
             if store.lacks_master(&queue.name) {
                 // The response may have come from a replica.
                 return None;
             }
-            // Also after a failure: a broker that refuses reads, or is too slow for them, must still get the commits.
+            // Clear the flag even after a failure: a broker that refuses reads, or is too slow for them, must still get commits.
             queue.update(|state| state.stored.is_unread = false);
             Some(Reading { queue, offset: offset.ok()?, at, epoch: epoch? })
         });
@@ -166,7 +166,7 @@ struct Reading<'a> {
     offset: Option<i64>,
     /// When the read began.
     at: Instant,
-    /// The last seek at that time. A later seek makes the reading outdated.
+    /// The queue's seek epoch when the read began. A later seek makes the reading stale.
     epoch: Epoch,
 }
 
@@ -177,6 +177,7 @@ impl Reading<'_> {
             state.phase() == Phase::Active && self.evidence(state).is_some_and(|it| !it.is_expected)
         };
         if self.queue.read(needs_pull) == Some(true) {
+            // If the broker reports a reset, the resulting seek makes this reading stale.
             ask(self.queue).await;
         }
         let applied = self.queue.update(|state| {
@@ -194,7 +195,7 @@ impl Reading<'_> {
 
     fn evidence(&self, state: &QueueState) -> Option<Evidence> {
         if state.cursor.seek_epoch() != self.epoch {
-            // The queue has moved since the broker was asked, so this answer is stale.
+            // There was a seek after the broker was queried, so this response is stale.
             return None;
         }
         let stored = self.offset?;
@@ -208,11 +209,11 @@ impl Reading<'_> {
         })
     }
 
-    /// `doubted` is the offset that the broker had before a request failed, if one has.
+    /// Logs the verdict. `doubted` is the last known stored offset, if the broker may have lost it since.
     fn log(&self, verdict: Verdict, Evidence { stored, position, .. }: Evidence, doubted: Option<i64>) {
         let Queue { fetcher, name, .. } = self.queue;
         let group = &fetcher.group;
-        // A read-only consumer expects its group to move.
+        // A read-only consumer expects others to change its group's offsets.
         let is_due = || {
             !fetcher.settings.is_read_only
                 && fetcher.client.log.is_due(&format!("{verdict:?} {group} {}", name.broker()))
@@ -248,14 +249,14 @@ fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
             state.seek(QueuePosition::Offset(stored));
             state.stored.read(stored);
         }
-        // This makes a commit due, without which the next owner would repeat messages.
+        // This makes a commit due. Without it, the next owner would get duplicates.
         Verdict::IgnoreEarlier => state.stored.read(stored),
-        // No commit becomes due, since it could set back a consumer that is ahead.
+        // No commit becomes due, because it could rewind a consumer that is ahead.
         Verdict::IgnoreLater | Verdict::Agreed => state.stored.expect(stored),
     }
 }
 
-/// How often the stored offset of an idle or watched queue is read.
+/// How often the stored offset of an idle or watched queue is read. This bounds how long such a queue takes to notice a reset.
 pub(super) const RESET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time without a pull, a queue counts as idle.
 const MIN_IDLE: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
-//! The settings of the consumers that pull, and the rules in which these consumers differ.
+//! The fetch engine's settings, and the rules that distinguish the consumer kinds.
 //!
-//! No file of this folder knows which kind of consumer it serves. Each builder fills in [`Rules`], and the code asks for the rule that it needs.
+//! The engine never checks which kind of consumer it serves. Each builder fills in [`Rules`], and the code checks the specific rule that it needs.
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
@@ -31,44 +31,44 @@ use crate::{
 pub(crate) struct FetchSettings {
     pub(crate) rules: Rules,
     pub(crate) start: QueuePosition,
-    /// Goes before the offset of the group, except in the retry topic.
+    /// Takes precedence over the group's committed offset, except in the retry topic.
     pub(crate) choose_start: Option<Hook<MessageQueue, Option<QueuePosition>>>,
     pub(crate) invalid_offset: InvalidOffset,
     pub(crate) order: Order,
     pub(crate) max_span: Option<u32>,
-    /// The most pulls of one queue that are in flight at the same time.
+    /// The maximum number of pulls in flight per queue.
     pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
     pub(crate) commit_interval: Duration,
-    /// Whether it leaves the position of its group as it is: it commits nothing, and pulls as another group.
+    /// Whether the consumer leaves its group's offsets untouched: it never commits, and pulls as another group.
     pub(crate) is_read_only: bool,
-    /// Whether handlers go on after the release of their queue, beside its next owner. Otherwise they are stopped.
+    /// Whether handlers keep running after their queue is released, concurrently with its next owner. Otherwise they are cancelled.
     pub(crate) lets_handlers_finish: bool,
     pub(crate) retry: RetryPolicy,
 }
 
-/// The behaviour that the kind of a consumer fixes, and that the application cannot set.
+/// Behaviour that is fixed by the consumer kind, and that the application cannot configure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// Whether each queue has one owner in the group at a time. An ordered owner needs the lock of the queue.
+    /// Whether each queue has one owner in the group at a time. An ordered consumer then needs the queue's lock.
     pub(crate) is_exclusive: bool,
-    /// Whether a failed message goes through the retry topic, unless the consumer is ordered. Otherwise it is repeated in place.
+    /// Whether an unordered consumer sends failed messages to the retry topic. Otherwise they are retried from the local buffer.
     pub(crate) has_retry_topic: bool,
-    /// Whether a message goes to the dead letters after its last attempt. Otherwise it is logged and skipped.
+    /// Whether a message goes to the dead-letter queue after its last attempt. Otherwise it is logged and skipped.
     pub(crate) has_dead_letters: bool,
-    /// Whether the application fails a delivery by dropping it. Otherwise the message holds the offset back, or is repeated if it is ordered.
+    /// Whether dropping a delivery counts as a failure. Otherwise the message holds back the committed offset, or is redelivered if the consumer is ordered.
     pub(crate) drop_is_failure: bool,
-    /// Whether a queue that is given up still hands out the messages that others have overtaken, so that its next owner repeats nothing.
+    /// Whether a draining queue still delivers messages that later messages have overtaken, so that its next owner gets no duplicates.
     pub(crate) fills_gaps: bool,
-    /// Whether no pull may exceed its queue's share of the buffer. That always holds in an ordered consumer.
+    /// Whether pulls must stay within their queue's share of the buffer. For ordered consumers they always must.
     pub(crate) has_strict_shares: bool,
-    /// Whether the results and times of handlers are recorded, for operators who ask a member.
+    /// Whether handler results and durations are recorded, for operators who query a member.
     pub(crate) keeps_statistics: bool,
-    /// Where a new group begins a queue whose first message is still in the broker's memory: at offset 0, or at its start position.
+    /// Where a new group starts a queue whose first message is still in the broker's memory: at offset 0, or at the configured start position.
     pub(crate) young_queues: Uncommitted,
 }
 
-/// Which messages of a queue follow each other.
+/// Which messages in a queue must be processed sequentially.
 #[derive(Clone)]
 pub(crate) enum Order {
     None,
@@ -103,12 +103,12 @@ impl FetchSettings {
         !matches!(self.order, Order::None)
     }
 
-    /// Whether a message of a queue can overtake one that waits for its key.
+    /// Whether ordering is per key, so that messages can overtake a message that waits for its key.
     pub(super) const fn has_keys(&self) -> bool {
         matches!(self.order, Order::ShardingKey | Order::Key(_))
     }
 
-    /// Whether no message may begin without the lock of its queue.
+    /// Whether messages may be delivered only while the consumer holds the queue's lock.
     pub(crate) fn needs_locks(&self) -> bool {
         self.is_ordered() && self.rules.is_exclusive
     }
@@ -118,7 +118,7 @@ impl FetchSettings {
         self.is_ordered() || !self.rules.has_retry_topic
     }
 
-    /// The attempt whose failure makes a dead letter.
+    /// The number of failed attempts after which a message is dead-lettered.
     pub(crate) fn attempt_limit(&self) -> u32 {
         self.retry.max_attempts.unwrap_or(if self.retries_in_place() { u32::MAX } else { JAVA_ATTEMPTS })
     }
@@ -144,7 +144,7 @@ impl Order {
         Self::Key(Arc::new(move |message| hash(key(message))))
     }
 
-    /// The entry of `message` in the buffer of an ordered consumer. Keys with the same hash only lose their concurrency.
+    /// Builds an ordered consumer's buffer entry for `message`. A hash collision between keys only reduces concurrency.
     pub(super) fn entry(&self, message: BufferedMessage) -> BufferEntry {
         // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();
@@ -166,5 +166,5 @@ fn hash(key: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(key)
 }
 
-/// The default `maxReconsumeTimes` of Java's concurrent listeners, and the first delivery.
+/// The first delivery plus 16 retries, the default `maxReconsumeTimes` of Java's concurrent listeners.
 const JAVA_ATTEMPTS: u32 = 17;

@@ -1,4 +1,4 @@
-//! What a consumer has done lately, for operators' tools. The atomic counters synchronise nothing.
+//! Recent pull and processing rates, for operators' tools. Pullers and deliveries update the counters, and a group member samples them periodically. The atomic counters synchronise nothing.
 
 use std::{
     collections::VecDeque,
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::{protocol::admin::running_info::TopicRates, runtime::sync::Mutex};
 
-/// The totals of a topic, and what they were during the last hour.
+/// A topic's running totals, with samples from the last hour.
 pub(crate) struct TopicStatistics {
     /// A [`Total`] is an index into this array.
     totals: [AtomicU64; TOTALS],
@@ -44,7 +44,7 @@ impl TopicStatistics {
         self.add(Total::ProcessMicros, micros(elapsed));
     }
 
-    /// Remembers the totals, unless the last sample is very recent.
+    /// Stores a sample of the totals, unless the last sample is younger than [`RESOLUTION`].
     pub(crate) fn sample(&self) {
         let mut samples = self.samples.lock();
         if samples.back().is_none_or(|(at, _)| at.elapsed() >= RESOLUTION) {

@@ -1,6 +1,6 @@
-//! What one queue finds out about the age of its topic, for the other queues at its broker.
+//! Shares evidence of a topic's age among its queues at one broker, for the checks in `fetch::loss`.
 //!
-//! A broker deletes all queues of a topic together. So one search in a round shows for all of them that the topic was not created again.
+//! A broker deletes all queues of a topic together, so one search per round proves for all of them that the topic was not recreated.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ pub(super) struct TopicAges(Mutex<BTreeMap<Arc<str>, SharedAge>>);
 /// Locked during a search, so that the other queues wait for its result.
 type SharedAge = Arc<AsyncMutex<Option<TopicAge>>>;
 
-/// The topic that the broker had at `asked_at` has existed since `since`, by the broker's clock.
+/// Evidence that, at `asked_at`, the topic had existed at least since `since`, by the broker's clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicAge {
     pub(super) since: SystemTime,
@@ -30,7 +30,7 @@ pub(super) struct TopicAge {
 }
 
 impl TopicAges {
-    /// Waits for the search of another queue at `broker`. `None` after `limit`: a search that is never answered must not hold up all queues in turn.
+    /// Locks the evidence for `broker`, waiting for any search by another queue. Returns `None` after `limit`, so that searches without a response do not block the queues one after another.
     pub(super) async fn lock(
         &self,
         broker: &Arc<str>,
@@ -42,7 +42,7 @@ impl TopicAges {
 }
 
 impl TopicAge {
-    /// Whether this topic has had all messages from the one that was `stored_at` that time to a response that was `received_at` that instant.
+    /// Whether the topic existed continuously from a message's store time to a response's arrival.
     pub(super) fn covers(self, stored_at: SystemTime, received_at: Instant) -> bool {
         self.since <= stored_at && received_at < self.asked_at
     }

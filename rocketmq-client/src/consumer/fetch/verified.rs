@@ -1,4 +1,4 @@
-//! What a consumer has verified about the [identity](super::identity) of its brokers.
+//! Caches the results of broker [identity](super::identity) checks. A consumer's pullers and offset requests share the cache.
 
 use std::{collections::BTreeMap, sync::Arc};
 

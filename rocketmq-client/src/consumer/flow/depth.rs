@@ -1,13 +1,12 @@
-//! How many requests for messages have to be in flight, so that the application does not wait for the network.
+//! Estimates the pipeline depth: how many fetch requests must be in flight so that the application never waits for the network. Each task that requests messages owns one estimator.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Estimates twice the bandwidth-delay product of one source: the responses that the application takes during two round trips.
+/// Estimates twice the bandwidth-delay product of one queue or broker: the number of responses that the application consumes in two round trips.
 ///
-/// The estimate doubles with each round trip while the network is the limit. It stops growing when the application or the broker is: the
-/// rate stays the same then, and the time that requests wait at the broker does not count, because only the shortest round trip does.
+/// The estimate doubles with each round trip while the network is the bottleneck. It stops growing when the application or the broker is the bottleneck, because the rate then stays constant. Only the shortest round trip is used, so queueing at the broker does not inflate the estimate.
 #[derive(Debug, Default)]
 pub(crate) struct Depth {
     /// The estimate.
@@ -16,9 +15,9 @@ pub(crate) struct Depth {
     received: u64,
     /// The shortest recent round trip, and when it was measured.
     shortest: Option<(Duration, Instant)>,
-    /// What the application had taken when the last response arrived.
+    /// How much the application had consumed when the last response arrived.
     last: Option<Consumption>,
-    /// Until when there is only one request, after a failure.
+    /// After a failure, the depth stays at one until this time.
     single_until: Option<Instant>,
 }
 
@@ -29,7 +28,7 @@ pub(crate) struct Flight {
     before: Option<Consumption>,
 }
 
-/// How many responses the application had taken at a time.
+/// How many responses the application had consumed at a given time.
 #[derive(Clone, Copy, Debug)]
 struct Consumption {
     taken: f64,
@@ -51,7 +50,7 @@ impl Depth {
         self.received += 1;
     }
 
-    /// Records the end of a request at `now`, when the buffer has `buffered` messages, and a response has `per_response`.
+    /// Records that a request completed at `now`. The buffer holds `buffered` messages, and a response typically contains `per_response` messages.
     pub(crate) fn end(
         &mut self,
         Flight { sent, before }: Flight,
@@ -82,22 +81,23 @@ impl Depth {
         }
     }
 
-    /// Records that the source has no backlog, so that a later one begins with one request.
+    /// Records that there is no backlog, so that the next backlog starts with one request.
     pub(crate) const fn rest(&mut self) {
         self.responses = 0.0;
         self.last = None;
     }
 
-    /// Goes back to one request for a while. The broker may be busy.
+    /// Falls back to one request at a time after a failure, because the broker may be overloaded.
     pub(crate) fn fall_back(&mut self, now: Instant) {
         *self = Self { single_until: Some(now + SINGLE_TIME), ..Self::default() };
     }
 }
 
-/// The weight of a sample that is lower than the estimate. A higher one replaces it.
+/// The weight of a sample below the estimate. A higher sample replaces the estimate.
 const DECAY: f64 = 0.125;
-/// After this time the shortest round trip is measured anew, since the path may have changed.
+/// How long the shortest round trip stays valid. It expires because the network path may change.
 const ROUND_TRIP_LIFE: Duration = Duration::from_secs(10);
+/// How long pipelining stays off after a failure, to let a busy broker recover.
 const SINGLE_TIME: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
@@ -106,8 +106,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The depth after each of eight rounds. In a round, all requests take the `round_trip` for their number, and the application takes up to
-    /// `max_taken` responses.
+    /// The depth after each of eight rounds. `round_trip` maps the number of requests in a round to their latency. The application consumes up to `max_taken` responses per round.
     fn depths(depth: &mut Depth, round_trip: impl Fn(u32) -> Duration, max_taken: f64) -> [usize; 8] {
         let mut now = Instant::now();
         let mut buffered = 0;

@@ -1,28 +1,21 @@
-//! The lock around the buffer of a consumer. It gives requests their room, and wakes receivers.
+//! The flow-control window: it locks a consumer's buffer, reserves capacity for requests, and wakes receivers.
 //!
 //! # Parts
 //!
-//! - The [`Window`] has the lock, the limits, and the count of what is requested. The consumer shares the
-//!   window with its tasks.
-//! - A [`Buffered`] has the messages, and belongs to the window. Each kind of consumer has its own type.
-//! - A *requester* is a task of the consumer that asks a broker for messages. It has a [`ResponseHistory`].
-//! - A [`Credit`] is the room that one request may fill. The requester keeps the credit until the response is
-//!   stored.
-//! - A *receiver* is a call of `receive` or `run` in which the application waits for a message.
+//! - The [`Window`] holds the lock, the limits and the reservations. The consumer shares it with its tasks.
+//! - A [`Buffered`] stores the messages inside the window. The fetch and POP engines each implement it.
+//! - A *requester* is a consumer task that fetches messages from a broker. It owns a [`ResponseHistory`].
+//! - A [`Credit`] is the capacity reserved for one request, like a semaphore permit. The requester holds it until the response is buffered.
+//! - A *receiver* is an application's call to `receive` or `run` that waits for a message.
 //!
 //! # The life of a message
 //!
-//! 1. A requester waits in [`Window::reserve`] until the buffer and the requests in flight leave room, and
-//!    gets a credit.
-//! 2. The requester asks for as many messages as the credit allows, and stores the response with
-//!    [`Window::update`]. That wakes one receiver.
-//! 3. The requester drops the credit. From then on the message counts as buffered, and no longer as
-//!    requested.
-//! 4. The receiver removes the message with [`Window::take`]. That wakes a further receiver if messages are
-//!    left, and the waiting requester if there is room for its request now.
+//! 1. A requester waits in [`Window::reserve`] until there is capacity, and gets a credit.
+//! 2. The requester fetches as many messages as the credit allows, and stores them with [`Window::update`], which wakes one receiver.
+//! 3. The requester drops the credit. The message now counts only as buffered, and no longer as requested.
+//! 4. The receiver removes the message with [`Window::take`]. This wakes another receiver if messages remain, and the waiting requester if its request now fits.
 //!
-//! With a rate limit, each waiting receiver has a timer and is woken by each change, since any other receiver
-//! may be cancelled while it waits.
+//! With a rate limit, every waiting receiver sets its own timer and is woken by every change, because any other receiver may be cancelled while it waits.
 
 use std::{
     convert::Infallible,
@@ -45,24 +38,18 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The buffer `B` of a consumer, with a limit by messages and by bytes.
+/// A consumer's buffer `B`, with a message limit and a byte limit.
 ///
-/// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond
-/// the limits, so that no response has to wait for the application.
+/// Requests ask only for as many messages as fit. Everything that arrives is stored, even beyond the limits, so that a response never waits for the application.
 ///
-/// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take
-/// room that is free.
+/// A requester waits for capacity for one request. Its additional, pipelined requests are called *ahead*: they never wait, and only use capacity that is free.
 ///
-/// A broker *holds* a request for an empty queue until a message arrives or the poll time ends. A held
-/// request reserves no bytes, or idle queues would keep those bytes from the other queues. So if the
-/// responses of all requesters together would exceed the limit, a requester that may have messages makes a
-/// *trial*: a request that reserves bytes and is not held.
+/// A broker *holds* a long poll for an empty queue until a message arrives or the poll time expires. A held request reserves no bytes, because idle queues would otherwise starve busy ones. If simultaneous responses to all requesters would exceed the byte limit, a requester that may have messages first sends a *trial*: a request that reserves bytes and that the broker does not hold.
 ///
-/// The same applies to messages if the window is *crowded*: it has more requesters than room for messages.
-/// Each held request then asks for one message beyond the limit.
+/// The same applies to the message limit if the window is *crowded*, meaning that there are more requesters than the limit allows messages. Each held request then asks for one message beyond the limit.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
-    /// No request is made while the buffer and the expected responses have this many bytes.
+    /// The configured limits. No request is sent while the buffer and the expected responses reach the byte limit.
     pub(crate) limits: Size,
     state: Mutex<WindowState<B>>,
     /// Wakes one receiver, because a message has become ready or a request has failed.
@@ -92,21 +79,21 @@ impl Size {
     }
 }
 
-/// Whether the limit by messages also applies to requests that are ahead.
+/// Whether the message limit also applies to pipelined requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prefetch {
     /// The limit applies, because the application has set it.
     Fixed,
-    /// Requests ahead ask for up to [`MAX_AHEAD`] further messages.
+    /// Pipelined requests may ask for up to [`MAX_AHEAD`] additional messages.
     Adaptive,
 }
 
-/// The messages in a window.
+/// A message buffer that a window can manage.
 pub(crate) trait Buffered {
     /// The messages and bytes that count toward the limits.
     fn size(&self) -> Size;
 
-    /// The number of messages that the buffer has to hold, even if that exceeds the limit by messages.
+    /// The number of messages that the buffer must be able to hold, even if that exceeds the message limit.
     fn min_capacity(&self) -> usize {
         0
     }
@@ -121,33 +108,31 @@ pub(crate) trait Buffered {
 #[derive(Debug)]
 struct WindowState<B> {
     buffer: B,
-    /// The current limit by messages, which is lower than that of the settings if messages have waited for
-    /// too long. Each requester may ask for one message in any case.
+    /// The current message limit. It falls below the configured limit when messages expire in the buffer. Each requester may still ask for one message.
     max_messages: usize,
-    /// A further limit by messages: as many as the rate limit hands out before they expire.
+    /// A second message limit: how many messages the rate limit can deliver before they expire.
     max_at_rate: usize,
     rate: Option<RateLimiter>,
     prefetch: Prefetch,
-    /// The number of messages that requests in flight ask for, without those that are ahead.
+    /// The number of messages reserved by requests in flight, excluding pipelined requests.
     requested: usize,
-    /// The part of `requested` whose requests brokers may hold for the poll time.
+    /// The part of `requested` that belongs to requests that a broker may hold.
     held: usize,
-    /// The messages and bytes that the requests ahead ask for.
+    /// The messages and bytes reserved by pipelined requests.
     ahead: Size,
-    /// The number of buffered messages that the last request ahead has allowed for.
+    /// The number of buffered messages that the last pipelined request was willing to tolerate.
     expected_backlog: usize,
     /// The expected length of all responses in flight that are not held.
     expected_bytes: usize,
-    /// The length that is expected of a response if its requester has had none with messages. It begins high
-    /// and follows the responses.
+    /// The expected response size for a requester that has not received any messages yet. It starts high and adapts to the responses.
     usual_bytes: usize,
-    /// The number of requesters that share the room.
+    /// The number of requesters that share the capacity.
     requesters: usize,
-    /// The demand of the requester that waits for room. `None` once that requester is woken.
+    /// The demand of the requester that is waiting for capacity. `None` once that requester is woken.
     wanted: Option<Demand>,
-    /// When a receiver may wake a further receiver. `None` once the receiver that was woken last runs.
+    /// The earliest time at which a receiver may wake another receiver. `None` once the last woken receiver runs.
     next_wake: Option<Instant>,
-    /// Whether a task waits in [`Window::changed`]. If not, an update saves the cost of notifying.
+    /// Whether a task is waiting in [`Window::changed`]. If not, updates skip the notification.
     is_watched: bool,
     /// The error for the next receiver that finds no message.
     failure: Option<ReceiveError>,
@@ -165,28 +150,28 @@ struct Demand {
 /// What a requester knows about its next response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// The requester has had no response with messages.
+    /// The requester has not received any messages yet.
     #[default]
     Unknown,
-    /// Messages may be stored. The last response with messages had this length.
+    /// The broker may have messages. The last non-empty response had this many bytes.
     Perhaps(usize),
-    /// Messages are stored, and the response will have about this length.
+    /// The broker has a backlog, and the response will have about this many bytes.
     Backlog(usize),
-    /// The queues of the requester have just been found empty.
+    /// The requester's queues were just found to be empty.
     Nothing,
 }
 
-/// The responses of one requester, as far as they say what to expect of the next.
+/// What one requester remembers about its responses, to predict the size of the next.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ResponseHistory {
-    /// The length of the last response with messages.
+    /// The size of the last non-empty response.
     pub(crate) bytes: Option<usize>,
     /// When the last response arrived, if it had no messages.
     empty_at: Option<Instant>,
 }
 
 impl ResponseHistory {
-    /// Records a response with `bytes` of messages, here and in the `window` of the requester.
+    /// Records a response with `bytes` bytes of messages, and updates the shared estimate in `window`.
     pub(crate) fn record<B: Buffered>(&mut self, bytes: usize, window: &Window<B>) {
         if bytes == 0 {
             self.empty_at = Some(Instant::now());
@@ -198,7 +183,7 @@ impl ResponseHistory {
         // An empty queue says little about the messages of other queues.
         let decay = if bytes == 0 { state.usual_bytes / 8 } else { state.usual_bytes / 2 };
         state.usual_bytes = bytes.max(state.usual_bytes - decay);
-        // A lower estimate may let the request of the waiting requester fit.
+        // With a lower estimate, the waiting request may now fit.
         window.unlock(state, false);
     }
 
@@ -216,23 +201,22 @@ impl ResponseHistory {
     }
 }
 
-/// The room for the messages that one request asks for. Dropping the credit gives the room back.
+/// The buffer capacity reserved for one request. Dropping the credit releases the capacity, and wakes the waiting requester if its request now fits.
 #[derive(Debug)]
 pub(crate) struct Credit<'a, B: Buffered> {
     window: &'a Window<B>,
     pub(crate) messages: usize,
-    /// The part of [`WindowState::requested`] that belongs to this request. Atomic only because a request
-    /// shares its credit. The lock of the window orders all changes.
+    /// This request's part of [`WindowState::requested`]. Atomic only because [`lapse`](Self::lapse) changes it through a shared reference. The window's lock orders all changes.
     reserved: AtomicUsize,
-    /// Whether that part also counts in [`WindowState::held`].
+    /// Whether `reserved` also counts toward [`WindowState::held`].
     may_be_held: bool,
     /// The expected length of the response. Zero for a request that a broker may hold, and for a trial.
     bytes: usize,
-    /// The bytes of a trial, until they [lapse](Self::lapse).
+    /// The bytes reserved by a trial, until they [lapse](Self::lapse).
     trial_bytes: AtomicUsize,
     /// Whether the broker must not hold the request.
     pub(crate) is_trial: bool,
-    /// The length that the response should not exceed, so that those of all requesters fit into the window.
+    /// The size that the response should not exceed, so that all requesters' responses fit into the window.
     pub(crate) byte_share: usize,
     is_ahead: bool,
 }
@@ -280,11 +264,10 @@ impl<B: Buffered> Window<B> {
     }
 
     fn unlock_changed(&self, mut state: MutexGuard<'_, WindowState<B>>, had_ready: bool) {
-        // Only the first ready message wakes a receiver here. `take` wakes the further receivers.
+        // Only the first ready message wakes a receiver here. `take` wakes more receivers as needed.
         let needs_receiver = !had_ready && state.buffer.has_ready();
         let is_watched = std::mem::take(&mut state.is_watched);
-        // With a rate limit, each receiver must set its own timer. If only one did and was then cancelled,
-        // the others would sleep beside a ready message.
+        // With a rate limit, each receiver must set its own timer. If only one did and was then cancelled, the others would keep sleeping although a message is ready.
         let needs_all = state.rate.is_some() && state.buffer.has_ready();
         self.unlock(state, needs_receiver);
         if needs_all {
@@ -315,7 +298,7 @@ impl<B: Buffered> Window<B> {
         output
     }
 
-    /// Counts further `messages` toward the rate limit, since [`take`](Self::take) counts only one.
+    /// Counts additional `messages` toward the rate limit, because [`take`](Self::take) counts only one.
     pub(crate) fn count_further(&self, messages: usize) {
         if let Some(rate) = &mut self.state().rate {
             let now = Instant::now();
@@ -327,12 +310,12 @@ impl<B: Buffered> Window<B> {
         self.state().rate.map(|rate| rate.per_second)
     }
 
-    /// Whether the rate limit allows no message now.
+    /// Whether the rate limit is currently holding messages back.
     pub(crate) fn is_throttled(&self) -> bool {
         self.state().rate.is_some_and(|rate| Instant::now() < rate.due)
     }
 
-    /// Sets the rate limit, and how many messages may wait for it.
+    /// Sets the rate limit, and the maximum number of messages to buffer at that rate.
     pub(crate) fn set_max_rate(&self, per_second: Option<NonZeroU32>, max_waiting: usize) {
         let mut state = self.state();
         state.rate = per_second.map(|per_second| RateLimiter::new(per_second, state.rate, Instant::now()));
@@ -342,8 +325,7 @@ impl<B: Buffered> Window<B> {
         self.arrived.notify_waiters();
     }
 
-    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if it has room
-    /// now.
+    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if its request now fits.
     fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
         let has_room = state.ends_wait(self.limits);
         drop(state);
@@ -355,29 +337,24 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Sets the number of requesters, each of which gets an equal share of the room. So a request that is
-    /// held because there is no message leaves room for the others.
+    /// Sets the number of requesters. Each gets an equal share of the capacity, so that a long poll on an empty queue leaves capacity for the others.
     pub(crate) fn set_requesters(&self, requesters: usize) {
         self.state().requesters = requesters.max(1);
-        // With a smaller share, the waiting requester may already have enough room.
+        // With a smaller share, the waiting request may already fit.
         self.freed.notify_one();
     }
 
-    /// Waits for room for at least half of a full request, and takes up to a full one. A full request asks
-    /// for the requester's share, but for no more than `max` messages. Cancel safe.
+    /// Waits until at least half of a full request fits, and reserves up to a full request. A full request asks for the requester's share, but for at most `max` messages. Cancel safe.
     ///
-    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that many queues
-    /// do not mean small requests.
+    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that requests stay large even with many queues.
     pub(crate) async fn reserve(&self, max: usize, expected: Expected) -> Credit<'_, B> {
         let may_be_held = !matches!(expected, Expected::Backlog(_));
         self.wait_for_room(Demand { max, may_be_held, expected }).await
     }
 
-    /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for
-    /// the application.
+    /// Reserves capacity for a pipelined request without waiting. With adaptive prefetch, this fails if more than `backlog` messages are waiting for the application.
     ///
-    /// These requests ahead get at most half of each limit, so that a silent broker leaves room for the
-    /// others.
+    /// Pipelined requests get at most half of the byte limit and of a fixed message limit, so that an unresponsive broker leaves capacity for the others.
     pub(crate) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
         let mut state = self.state();
         let limits = self.limits;
@@ -385,8 +362,7 @@ impl<B: Buffered> Window<B> {
         let ahead = state.ahead.add(wanted);
         let has_messages = match state.prefetch {
             Prefetch::Fixed => {
-                // A request ahead bypasses `reserve_lock`, so it must not take the room that another
-                // requester is waiting for.
+                // A pipelined request bypasses `reserve_lock`, so it must not take capacity that another requester is waiting for.
                 ahead.messages <= limits.messages / 2
                     && state.free(limits) >= wanted.messages
                     && state.wanted.is_none()
@@ -395,7 +371,7 @@ impl<B: Buffered> Window<B> {
         };
         let has_bytes = ahead.bytes <= limits.bytes / 2
             && buffered.bytes + state.expected_bytes + wanted.bytes <= limits.bytes;
-        // If messages have expired in the buffer, or would at this rate, further ones would expire too.
+        // If messages have expired in the buffer, or would at this rate, additional messages would expire too.
         let keeps_up =
             state.max_messages == limits.messages && buffered.messages + ahead.messages <= state.max_at_rate;
         if !(has_messages && has_bytes && state.buffer.is_open() && keeps_up) {
@@ -419,37 +395,34 @@ impl<B: Buffered> Window<B> {
     }
 
     async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
-        // `wanted` has one place and `freed` wakes one task, so only one requester may wait at a time.
+        // `wanted` stores one demand and `freed` wakes one task, so only one requester may wait at a time.
         let _first = self.reserve_lock.lock().await;
         loop {
             self.until_free(demand).await;
             if let Some(credit) = self.try_reserve(demand, WindowState::share) {
                 return credit;
             }
-            // Receivers that are ready to run make room for a larger request.
+            // Only part of a request fits. Let runnable receivers free capacity for a larger one.
             yield_now().await;
             if let Some(credit) = self.try_reserve(demand, WindowState::least) {
                 return credit;
             }
-            // The state was unlocked since `until_free`, and the room is gone again.
+            // The lock was released after `until_free`, and the capacity is gone again.
         }
     }
 
-    /// Waits until there is room for the smallest request that is worth making. Only the holder of
-    /// `reserve_lock` may call this.
+    /// Waits until the smallest worthwhile request fits. The caller must hold `reserve_lock`.
     async fn until_free(&self, demand: Demand) {
         loop {
             let freed = self.freed.notified();
             {
                 let mut state = self.state();
-                // The demand is stored and checked under one lock, so a task that makes room later sees the
-                // demand and wakes this requester.
+                // The demand is stored and checked under one lock, so a task that frees capacity later sees it and wakes this requester.
                 state.wanted = Some(demand);
                 if state.ends_wait(self.limits) {
                     return;
                 }
-                // `is_full` may be true from now on. An ordered batch that waits for more messages must check
-                // that, since none can be requested.
+                // `is_full` may now be true. Wake ordered batches that are waiting for more messages, because none can be requested.
                 if std::mem::take(&mut state.is_watched) {
                     drop(state);
                     self.changed.notify_waiters();
@@ -459,7 +432,7 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Takes room for `demand`, if the number of messages that `needed` returns is free.
+    /// Reserves capacity for `demand`, if at least `needed` messages fit.
     fn try_reserve(
         &self,
         demand: Demand,
@@ -479,7 +452,7 @@ impl<B: Buffered> Window<B> {
         } else {
             is_crowded && state.may_overfill(self.limits, demand.expected)
         };
-        // If held requests took room in a crowded window, quiet queues would have to take turns.
+        // If held requests reserved capacity in a crowded window, idle queues would have to take turns polling.
         let reserved = if is_crowded && !is_trial { 0 } else { messages };
         state.requested += reserved;
         if demand.may_be_held {
@@ -505,19 +478,17 @@ impl<B: Buffered> Window<B> {
         self.arrived.notify_one();
     }
 
-    /// Takes the failure for one receiver.
+    /// Takes the pending failure, so that only one receiver returns it.
     pub(crate) fn take_failure(&self) -> Option<ReceiveError> {
         self.state().failure.take()
     }
 
-    /// Waits for a message or a failure. One of the receivers that wait is woken, and wakes the next one if
-    /// there is more.
+    /// Returns a future that completes when a message or a failure arrives. One waiting receiver is woken, and wakes the next if messages remain.
     pub(crate) fn arrived(&self) -> Notified<'_> {
         self.arrived.notified()
     }
 
-    /// Waits for `arrived` as a receiver that looks for a message next, or until the rate limit allows a
-    /// buffered one.
+    /// Waits for `arrived`, or until the rate limit allows a buffered message. The caller must then try to take a message.
     pub(crate) async fn wait(&self, arrived: Notified<'_>) {
         let due = {
             let state = self.state();
@@ -528,15 +499,15 @@ impl<B: Buffered> Window<B> {
             }
         };
         match due {
-            // Boxed, so that the future of every other receiver stays small.
+            // Boxed, to keep the future small when there is no rate limit.
             Some(due) => drop(Box::pin(timeout_at(due, arrived)).await),
             None => arrived.await,
         }
-        // This receiver runs now, so the next `take` may wake a further receiver at once.
+        // This receiver is running now, so the next `take` may wake another receiver immediately.
         self.state().next_wake = None;
     }
 
-    /// Whether no stored message is on its way, and none is requested until a receiver takes buffered ones.
+    /// Whether fetching is blocked until a receiver takes buffered messages, with only long polls in flight.
     pub(crate) fn is_full(&self) -> bool {
         let state = self.state();
         let has_only_held_requests = state.requested == state.held && state.ahead.messages == 0;
@@ -553,8 +524,7 @@ impl<B: Buffered> Window<B> {
         changed
     }
 
-    /// Adapts the limit by messages to the receivers. The limit falls by the number of messages that have
-    /// `expired` in the buffer. Zero means that a receiver waits for a message, and raises the limit by one.
+    /// Adapts the message limit to the receivers' speed. The limit falls by the number of messages that `expired` in the buffer. Zero means that a receiver is waiting for a message, and raises the limit by one.
     pub(crate) fn adapt(&self, expired: usize) {
         let mut state = self.state();
         state.max_messages = match expired {
@@ -563,7 +533,7 @@ impl<B: Buffered> Window<B> {
         };
         if state.wanted.is_some() {
             drop(state);
-            // The share of the requester may have changed.
+            // The waiting requester's share may have changed.
             self.freed.notify_one();
         }
     }
@@ -574,7 +544,7 @@ impl<B: Buffered> Window<B> {
 }
 
 impl<B: Buffered> WindowState<B> {
-    /// The limit by messages that applies now. It leaves one message for each requester, within `limits`.
+    /// The effective message limit. It allows at least one message per requester, within `limits`.
     fn max_messages(&self, limits: Size) -> usize {
         let capacity = self.max_messages.max(self.buffer.min_capacity());
         capacity.min(self.max_at_rate).max(self.requesters.min(limits.messages))
@@ -584,11 +554,11 @@ impl<B: Buffered> WindowState<B> {
         self.requesters > limits.messages
     }
 
-    /// Whether a request that takes no room is likely to bring a message that the receivers have no time for.
+    /// Whether a request without a reservation is likely to return a message that the receivers cannot keep up with.
     fn may_overfill(&self, limits: Size, expected: Expected) -> bool {
         match expected {
             Expected::Nothing => false,
-            // At a start, all queues may have a backlog.
+            // At startup, all queues may have a backlog.
             Expected::Unknown | Expected::Backlog(_) => true,
             Expected::Perhaps(_) => 2 * self.free(limits) <= self.max_messages(limits),
         }
@@ -597,13 +567,13 @@ impl<B: Buffered> WindowState<B> {
     /// The most messages that one request may ask for.
     fn share(&self, limits: Size, Demand { max, may_be_held, .. }: Demand) -> usize {
         let limit = self.max_messages(limits);
+        // A request that is not held returns its reservation quickly, so it may exceed the equal share.
         let burst =
             if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
         (limit / self.requesters).max(burst).min(max).max(1)
     }
 
-    /// The fewest messages that are worth a request. While many responses are on their way, a smaller request
-    /// would only cost time.
+    /// The fewest messages that justify a request. While many responses are pending, a partial request would only add overhead.
     fn least(&self, limits: Size, demand: Demand) -> usize {
         let share = self.share(limits, demand);
         if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
@@ -633,8 +603,7 @@ impl<B: Buffered> WindowState<B> {
         if bytes > self.byte_share(limits) { bytes } else { 0 }
     }
 
-    /// The limit by bytes, divided among the requesters. A single requester has no share to keep, since one
-    /// response may exceed the limit.
+    /// The byte limit divided among the requesters. A single requester is unrestricted, because one response may exceed the limit.
     const fn byte_share(&self, limits: Size) -> usize {
         if self.requesters > 1 { limits.bytes / self.requesters } else { usize::MAX }
     }
@@ -654,8 +623,7 @@ impl<B: Buffered> WindowState<B> {
         self.expected_bytes == 0 && !self.buffer.has_ready()
     }
 
-    /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer
-    /// before the one that it has woken runs, so further receivers would find nothing.
+    /// Whether a receiver that leaves messages behind should wake another receiver. Wake-ups are rate-limited: a fast receiver empties the buffer before the woken receiver runs, so more receivers would find nothing.
     fn needs_receiver(&mut self, now: Instant) -> bool {
         let is_due = self.next_wake.is_none_or(|at| now >= at);
         if is_due {
@@ -664,13 +632,13 @@ impl<B: Buffered> WindowState<B> {
         is_due
     }
 
-    /// Whether a requester waits and now has its room. The caller then has to wake the requester.
+    /// Whether a requester is waiting and its request now fits. If so, the caller must wake the requester.
     fn ends_wait(&mut self, limits: Size) -> bool {
         let Some(wanted) = self.wanted else { return false };
         if !self.has_room(limits, self.least(limits, wanted), wanted) {
             return false;
         }
-        // Further messages that are taken before the requester runs need not wake the requester again.
+        // Clearing the demand avoids redundant wake-ups until the requester runs.
         self.wanted = None;
         true
     }
@@ -681,19 +649,17 @@ impl<B: Buffered> Credit<'_, B> {
         Size { messages: self.messages, bytes: self.bytes }
     }
 
-    /// Gives back what only a trial reserves after [`TRIAL_TIME`], so that a silent broker does not keep that
-    /// room from the other requesters. Waits longer while the connection to `peer` delivers. Never ends.
+    /// Releases a trial's extra reservation after [`TRIAL_TIME`], so that an unresponsive broker does not starve other requesters. Waits longer while the connection to `peer` is receiving data. Never returns: the requester polls this alongside its request.
     pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
         if self.is_trial {
-            // Boxed, so that the future of every other request stays small.
+            // Boxed, to keep the future small for requests that are not trials.
             Box::pin(sleep(TRIAL_TIME)).await;
-            // On a full link, further requests would only exceed the limit, and their messages could expire
-            // on the way.
+            // On a saturated link, more requests would only exceed the limit, and their messages could expire in transit.
             while bulk.generation(peer).is_some() && !bulk.needs_check(peer, TRIAL_TIME / 2) {
                 Box::pin(sleep(TRIAL_TIME / 2)).await;
             }
             let mut state = self.window.state();
-            // The swap leaves zero, so that the drop of the credit does not return these bytes again.
+            // The swap leaves zero, so that `drop` does not release these bytes again.
             state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
             if state.is_crowded(self.window.limits) {
                 self.return_messages(&mut state);
@@ -703,7 +669,7 @@ impl<B: Buffered> Credit<'_, B> {
         pending().await
     }
 
-    /// Gives back the reserved messages only once, although both the lapse and the drop may call this.
+    /// Releases the reserved messages. Idempotent, because both `lapse` and `drop` may call it.
     fn return_messages(&self, state: &mut WindowState<B>) {
         let reserved = self.reserved.swap(0, Relaxed);
         state.requested -= reserved;
@@ -712,8 +678,7 @@ impl<B: Buffered> Credit<'_, B> {
         }
     }
 
-    /// Replaces the expected length of the response by the real one. Returns false if the response is longer
-    /// than expected, and exceeds the limit.
+    /// Replaces the expected response size with the actual size. Returns false if the response is larger than expected and exceeds the byte limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let mut state = self.window.state();
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -738,20 +703,19 @@ impl<B: Buffered> Drop for Credit<'_, B> {
     }
 }
 
-/// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one
-/// message, however long it is.
+/// The largest message that brokers accept by default (`maxMessageSize`). A broker returns at least one message, however large it is.
 pub(crate) const LONGEST_MESSAGE: usize = 4 << 20;
-/// How long a trial keeps its bytes at a silent broker.
+/// How long a trial keeps its reservation when the broker is unresponsive.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
-/// How long a queue that had no messages counts as empty.
+/// How long a queue is assumed to be empty after an empty response.
 const EMPTY_LIFE: Duration = Duration::from_secs(1);
-/// How many messages the requests ahead ask for at most, unless the application has set a limit.
+/// The maximum number of messages in pipelined requests, unless the application has set a limit.
 const MAX_AHEAD: usize = 4_096;
-/// This many requests that exceed their share fit into a window.
+/// A request may exceed its share only as far as this many such requests still fit into the window.
 const MIN_BRIEF_REQUESTS: usize = 32;
-/// This many requests that are not held keep the receivers busy.
+/// With this many backlog requests in flight, the receivers stay busy without partial requests.
 const MANY_REQUESTS: usize = 8;
-/// A receiver wakes a further one if the last one has not run for this time, because its thread is busy.
+/// A receiver wakes another if the last woken receiver has not run within this time, because its thread is busy.
 const WAKE_INTERVAL: Duration = Duration::from_micros(50);
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub enum InvalidOffset {
 }
 
 impl QueuePosition {
-    /// The offset of the position in `queue`.
+    /// Resolves the position to an offset in `queue`.
     pub(crate) async fn find(self, offsets: &Offsets, queue: &MessageQueue) -> Result<i64, OffsetError> {
         let queue = [queue.clone()];
         single(match self {
@@ -56,7 +56,7 @@ pub(crate) fn single<T>(results: OffsetResults<T>) -> Result<T, OffsetError> {
     result
 }
 
-/// Logs that the next owner of `queue` gets messages again, from `offset` on.
+/// Logs that messages from `offset` on will be redelivered to the queue's next owner.
 pub(crate) fn log_leftovers(
     group: &str,
     queue: &MessageQueue,
@@ -67,7 +67,7 @@ pub(crate) fn log_leftovers(
     tracing::warn!(%group, %queue, offset, unfinished, repeated, "a queue is released before its messages are finished: they are repeated");
 }
 
-/// Logs that `queue` continues at `next_offset` in the place of `offset`.
+/// Logs that `queue` continues at `next_offset` instead of `offset`.
 pub(crate) fn log_move(queue: &MessageQueue, offset: Option<i64>, next_offset: i64, cause: &str) {
     tracing::warn!(%queue, offset, next_offset, cause, "a consumer continues at another offset of a queue");
 }

@@ -1,4 +1,4 @@
-//! The search for the first message that a queue has got since it lost some. It passes only messages that are proved old.
+//! Finds the first message that a queue stored after it lost messages. The search skips only messages that provably predate the loss.
 
 use std::{
     net::SocketAddr,
@@ -30,12 +30,12 @@ use crate::{
 pub(crate) struct Origin {
     pub(crate) stored_at: SystemTime,
     pub(crate) store_host: SocketAddr,
-    /// `None` for a delayed message, a retry or a transaction. Its store host is that of its first record, whichever server has moved it.
+    /// The server that put the message into this queue. `None` for a delayed, retried or transactional message, which keeps its original store host whichever server moved it.
     server: Option<SocketAddr>,
 }
 
 impl Origin {
-    /// That of the message at `offset`. `None` if the outcome of a pull does not have that message in a readable form.
+    /// Extracts the origin of the message at `offset` from a pull result. `None` if that message is missing or unreadable.
     pub(crate) fn of(status: PullStatus, response: &PullResponse, offset: i64) -> Option<Self> {
         let PullStatus::Found(body) = status else { return None };
         let offset = offset.saturating_sub(response.offset_delta.unwrap_or(0));
@@ -48,16 +48,16 @@ impl Origin {
     }
 }
 
-/// What is known of the present master of a queue.
+/// What is known about a queue's current master.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Master {
     booted: Option<SystemTime>,
-    /// The address that it writes into its records. The route may have another one, such as that of a proxy.
+    /// The address that the master writes into its records. The route may list a different address, such as a proxy's.
     store_host: Option<SocketAddr>,
 }
 
 impl Master {
-    /// Asks the master of `queue` at `peer`. Warns if it does not tell, which needs a right on the cluster. Fails if it is busy or unreachable.
+    /// Queries the boot time and address of the master at `peer`, which requires a cluster permission. Warns if the boot time is withheld. Fails if the master is busy or unreachable.
     pub(crate) async fn ask(
         client: &ClientCore,
         peer: &Peer,
@@ -75,7 +75,7 @@ impl Master {
             let error = info.err().map(tracing::field::display);
             tracing::warn!(%queue, error, "the broker does not tell when it was started: a queue that has lost messages may be repeated as a whole");
         }
-        // A host name is not resolved: it could have another address here than at the broker.
+        // Host names are not resolved, because they could resolve differently here than at the broker.
         let store_host = config.ok().and_then(|config| {
             Some(SocketAddr::new(
                 config.get("brokerIP1")?.parse().ok()?,
@@ -97,14 +97,11 @@ impl Master {
     }
 }
 
-/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
+/// Finds where a group resumes when its `offset` is past the queue's `stored` range, and it is unknown which messages the group has consumed.
 ///
-/// A queue that lacks more than a fifth of its length counts as created again, and begins at its first
-/// message. Otherwise the group continues after the last message that is proved old. If the master's address
-/// is unknown (no right on the cluster, a proxy, or a host name in `brokerIP1`), an election only shows once
-/// the new master has stored a message.
+/// If the offset is past the end by more than a fifth of the queue's length, the topic is assumed to be recreated, and the group starts at the first message. Otherwise it resumes after the last message that provably predates the outage, or at the first message if there is none.
 ///
-/// If no message is proved old, the group begins at the first one.
+/// If the master's address is unknown (no cluster permission, a proxy, or a host name in `brokerIP1`), an election is detected only after the new master has stored a message.
 pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     offset: i64,
     stored: Range<i64>,
@@ -112,20 +109,20 @@ pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>,
     read: impl Fn(i64) -> F,
 ) -> Result<i64, OperationError> {
     if stored.is_empty() || offset.abs_diff(stored.end) > stored.end.abs_diff(stored.start) / 5 {
-        // That is more than an outage loses. If the topic was created again, the group has had none of its messages, however old they are.
+        // An outage does not lose this much. In a recreated topic, the group has consumed none of the messages, however old they are.
         return Ok(stored.start);
     }
     let mut master = master.await?;
     if master.store_host.is_none() {
-        // If the last message is from an earlier master, too, this only repeats more.
+        // Assume that the current master stored the last message. If it did not, this only causes more duplicates.
         master.store_host = read(stored.end - 1).await?.and_then(|last| last.server);
     }
     first_new(stored, read, |message| !master.proves_old(message)).await
 }
 
-/// The offset from which on all `stored` messages are new. It is the end if the last one is old.
+/// Returns the offset from which all `stored` messages are new, or the end of the range if the last message is old.
 ///
-/// Reads single messages: from the end in steps that double, and then by bisection. A message that cannot be read counts as new.
+/// Reads single messages in an exponential search from the end, followed by a binary search. An unreadable message counts as new.
 pub(crate) async fn first_new<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     stored: Range<i64>,
     read: impl Fn(i64) -> F,
@@ -146,7 +143,7 @@ pub(crate) async fn first_new<F: Future<Output = Result<Option<Origin>, Operatio
     Ok(high)
 }
 
-/// Makes a request that the server need not serve. The inner error says that it does not, and the outer one that a later request may succeed.
+/// Sends an optional request. The inner error means that the server does not serve it. The outer error is transient, so a later request may succeed.
 async fn call_optional<O: Operation>(
     client: &ClientCore,
     peer: &Peer,
@@ -156,7 +153,7 @@ async fn call_optional<O: Operation>(
     let mut options = optional_call();
     let mut result = call(options).await;
     if result.as_ref().is_err_and(is_unanswered) {
-        // One missing response may be a passing fault, and would cost a whole queue of duplicates.
+        // Retry once: the fault may be transient, and giving up could redeliver the whole queue.
         options.deadline = RequestDeadline::after(3 * options.deadline.budget());
         result = call(options).await;
     }
@@ -170,5 +167,5 @@ fn parse_time(millis: &str) -> Option<SystemTime> {
     UNIX_EPOCH.checked_add(Duration::from_millis(millis.parse().ok()?))
 }
 
-/// The properties that remain of a message's stay in an internal topic of its broker.
+/// Properties that show that a message passed through one of the broker's internal topics.
 const OF_MOVED_MESSAGES: [&str; 4] = ["REAL_TOPIC", "TIMER_OUT_MS", PRODUCER_GROUP, RETRY_TOPIC];

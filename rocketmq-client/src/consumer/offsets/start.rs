@@ -1,8 +1,8 @@
-//! Where a queue begins, for all kinds of consumer.
+//! Determines where a queue starts, for all kinds of consumer.
 //!
-//! A queue begins at the offset of its group. The end of a queue is only for a new group: whoever finds no offset in any queue of a topic
-//! stores a start for all of them. From then on, a queue without an offset was added or has lost it, and begins at its first message. So does
-//! one of a group that may not be new. No start depends on the age of a consumer or on the time of day.
+//! A queue starts at its group's committed offset. `Latest` applies only to a new group: a consumer that finds no offset in any of the topic's queues stores start offsets for all of them. After that, a queue without an offset must have been added later or lost its offset, so it starts at its first message. The same applies if it is unknown whether the group is new. These rules do not depend on a consumer's age or on the time of day.
+//!
+//! The tasks for all of a topic's queues call one [`GroupStart`] concurrently. The first task that needs to know decides whether the group is new, and the others wait for that decision.
 
 use std::{
     collections::BTreeMap,
@@ -32,30 +32,30 @@ use crate::{
     },
 };
 
-/// The start of a group in one topic, as one consumer finds it.
+/// One consumer's view of where its group starts in one topic.
 #[derive(Debug)]
 pub(crate) struct GroupStart {
     pub(crate) store: Arc<OffsetStore>,
     monitor: Monitor,
     rule: StartRule,
     began: OnceLock<Instant>,
-    /// Set once it is decided whether the group is new, and its start is stored if it is.
+    /// Whether the group is new. For a new group, this is set only after the start offsets were written.
     decision: OnceCell<Decision>,
-    /// Set once no other consumer is storing the start.
+    /// Set after waiting for any other consumer that is storing start offsets.
     second_look: OnceCell<()>,
-    /// The starts of a new group that are not stored. `None` for a queue whose end could not be read.
+    /// A new group's start offsets that are not stored yet. `None` for a queue whose end could not be read.
     unstored: Mutex<BTreeMap<MessageQueue, Option<i64>>>,
 }
 
-/// What the application has chosen.
+/// The settings that determine where queues start.
 #[derive(Debug)]
 pub(crate) struct StartRule {
     pub(crate) position: QueuePosition,
-    /// [`Uncommitted::Zero`] if a new group begins at 0 where the broker names that: in a queue whose first message is still in memory.
+    /// [`Uncommitted::Zero`] if a new group starts *young* queues at offset 0. A queue is young while its first message is still in the broker's memory; the broker then reports 0 for a group without an offset.
     pub(crate) young_queues: Uncommitted,
-    /// The queues of the consumer. `None` for all of the topic.
+    /// The consumer's queues. `None` means all queues of the topic.
     pub(crate) queues: Option<Vec<MessageQueue>>,
-    /// False if only the application commits.
+    /// Whether start offsets are committed automatically. False if only the application commits.
     pub(crate) is_stored: bool,
 }
 
@@ -63,20 +63,20 @@ pub(crate) struct StartRule {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Start {
     pub(crate) offset: i64,
-    /// Whether it is the stored offset of the group.
+    /// Whether `offset` is the group's committed offset.
     pub(crate) is_stored: bool,
-    /// Whether it comes from a replica. The master may have a later one.
+    /// Whether `offset` came from a replica. The master may have a higher offset.
     pub(crate) is_provisional: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     New,
-    /// A queue has an offset. It may be the first that another consumer of a new group has stored.
+    /// At least one queue has an offset. The group may still be new, with another consumer in the middle of storing its start offsets.
     HasOffsets,
-    /// A broker cannot be asked.
+    /// A broker could not be queried, so the group may have offsets there.
     Unknown,
-    /// Brokers withhold the ends of their queues, and no offset of the group was seen. They choose the start of a POP consumer themselves.
+    /// The brokers withhold their end offsets, and no committed offset was seen. They choose a POP consumer's start themselves.
     LeftToBrokers,
 }
 
@@ -92,7 +92,7 @@ impl GroupStart {
         self.monitor.begin();
     }
 
-    /// Where `queue` begins, which the consumer has had `since` that time. Without a response from its broker there is no guess.
+    /// Finds the start offset of `queue`, which was assigned at `since`. Fails rather than guessing if the broker does not respond.
     pub(crate) fn find<'a>(
         &'a self,
         queue: &'a MessageQueue,
@@ -103,7 +103,7 @@ impl GroupStart {
             let mut stored = self.stored(queue).await?;
             let mut position = self.position();
             if stored.is_none() && position == QueuePosition::Latest {
-                // The replica may only lack the offset, and then the group would get all messages again.
+                // Wait for the master: a replica may simply lack the offset, and the group would then get all messages again. The caller retries after this error.
                 if (lacked_master || self.store.lacks_master(queue)) && since.at.elapsed() < MAX_MASTER_WAIT {
                     return Err(OffsetError::NoSuchBroker);
                 }
@@ -116,15 +116,14 @@ impl GroupStart {
             let is_provisional = lacked_master || self.store.lacks_master(queue);
             let is_in_doubt = stored.is_none() && self.decision.get() == Some(&Decision::Unknown);
             if is_in_doubt && self.rule.is_stored && !is_provisional {
-                // Before the start returns. Otherwise the next consumer could find the group new, and pass what was sent since.
+                // Store the offset before the consumer's `start` returns. Otherwise the next consumer could consider the group new, and skip the messages sent in between.
                 self.store.write_first(vec![(queue.clone(), offset)]).await;
             }
             Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
         })
     }
 
-    /// Stores the right offsets for `queues` of one broker, for a consumer that leaves the reading of offsets to that broker. A queue
-    /// that has none afterwards begins at its first message. Returns the offsets above zero that the group already had.
+    /// Stores start offsets for one broker's `queues`, for a POP consumer, whose offsets the broker tracks. A queue that still has no offset afterwards starts at its first message. Returns the group's existing offsets that are above zero.
     pub(crate) async fn prepare(
         &self,
         queues: Vec<MessageQueue>,
@@ -143,7 +142,7 @@ impl GroupStart {
             }
         }
         if !missing.is_empty() && self.decision().await? == Decision::New {
-            // The others have their start, or were added since.
+            // The other queues already have their start offset, or were added after the decision.
             missing.retain(|queue| self.unstored.lock().contains_key(queue));
         }
         let prepared = join_all(missing.into_iter().map(|queue| self.prepare_missing(queue))).await;
@@ -158,14 +157,13 @@ impl GroupStart {
         Ok(())
     }
 
-    /// Whether a broker that withholds its offsets may begin at the ends of its queues: not if the group may have run before. The decision
-    /// lasts, so the offsets that one broker then stores do not make the group look old at the next one. Cancel safe.
+    /// Whether a broker that withholds its offsets may start the group at the ends of its queues. False if the group may have run before. The decision is final, so that offsets stored by one broker do not make the group look old at the next. Cancel safe.
     pub(crate) async fn leave_to_brokers(&self) -> bool {
         let decision = self.decision.get_or_init(|| ready(Decision::LeftToBrokers)).await;
         matches!(decision, Decision::New | Decision::LeftToBrokers)
     }
 
-    /// All messages of a topic that the consumer has waited for were sent after its start.
+    /// The effective start position. If the consumer waited for the topic to be created, all messages are newer than the consumer, so `Latest` becomes `Earliest`.
     pub(crate) fn position(&self) -> QueuePosition {
         match (self.rule.position, self.monitor.route_history()) {
             (QueuePosition::Latest, RouteHistory::Created) => QueuePosition::Earliest,
@@ -176,14 +174,14 @@ impl GroupStart {
     async fn stored(&self, queue: &MessageQueue) -> Result<Option<i64>, OffsetError> {
         let stored = self.store.read(Uncommitted::NotFound, vec![queue.clone()]).await.remove(0)?;
         if stored.is_some() {
-            // An error means that the decision is made, or is being made.
+            // `set` fails if the decision is already made or in progress, which is fine.
             drop(self.decision.set(Decision::HasOffsets));
             self.unstored.lock().remove(queue);
         }
         Ok(stored)
     }
 
-    /// The offset that a queue has got since it had none, or else the position at which it begins.
+    /// Handles a queue that had no offset. Returns the offset stored in the meantime, if any, and the position to start at otherwise.
     async fn without_offset(
         &self,
         queue: &MessageQueue,
@@ -193,9 +191,11 @@ impl GroupStart {
         }
         let stored = self.stored(queue).await?;
         let position = match self.unstored.lock().get(queue) {
+            // The group is new, but this queue's start offset is not stored yet.
             Some(Some(offset)) => QueuePosition::Offset(*offset),
             Some(None) => QueuePosition::Latest,
             None if self.decision.get() == Some(&Decision::LeftToBrokers) => QueuePosition::Latest,
+            // The group may have run before, so no message may be skipped.
             None => QueuePosition::Earliest,
         };
         Ok((stored, position))
@@ -215,8 +215,7 @@ impl GroupStart {
         Ok(offset)
     }
 
-    /// Where `queue` begins if its broker refuses or ignores the request for its first offset, which Java's consumers do not make. Like
-    /// them it begins at 0, and the response to its first pull leads it to the first message.
+    /// Falls back to offset 0 if the broker refuses or ignores the query for the queue's first offset. Java consumers never send that query, and also start at 0. The first pull response then points to the first message.
     fn without_first(&self, queue: &MessageQueue, error: OffsetError) -> Result<i64, OffsetError> {
         let is_withheld = match &error {
             OffsetError::Operation(error) => is_rejection(error),
@@ -232,7 +231,7 @@ impl GroupStart {
         Ok(0)
     }
 
-    /// Stores the start if the group is new. The first call that a broker responds to decides. Cancel safe.
+    /// Stores the start offsets if the group is new. The first call that gets a broker's response makes the decision. Cancel safe.
     pub(crate) async fn decide(&self) -> Result<(), OffsetError> {
         if self.position() == QueuePosition::Latest {
             self.decision().await?;
@@ -244,16 +243,17 @@ impl GroupStart {
         self.decision.get_or_try_init(|| self.look()).await.copied()
     }
 
+    /// Determines whether the group is new, and stores its start offsets if so.
     fn look(&self) -> BoxFuture<'_, Result<Decision, OffsetError>> {
         boxed(async move {
             let queues = self.queues().await?;
-            // One request settles it for nearly every group that has run before.
+            // One request is enough for nearly every group that has run before.
             let first =
                 self.store.read(Uncommitted::NotFound, queues.iter().take(1).cloned().collect()).await;
             if has_offset(&first) {
                 return Ok(Decision::HasOffsets);
             }
-            // The ends come first. So they are from before any consumer of the group has stored a start, and has told its application so.
+            // Read the end offsets first. If no committed offset is found afterwards, they predate the moment at which any consumer in the group told its application that it had started.
             let mut ends = self.ends(queues.clone()).await;
             if let Some(Err(error)) = ends.first()
                 && ends.iter().all(Result::is_err)
@@ -307,13 +307,13 @@ impl GroupStart {
         }
     }
 
-    /// The end of each queue at the start of the consumer.
+    /// Each queue's end offset at the time the consumer started.
     async fn ends(&self, queues: Vec<MessageQueue>) -> Vec<Result<i64, OffsetError>> {
         let ends = self.start_time().ends(&self.store, queues.clone()).await;
         join_all(queues.iter().zip(ends).map(|(queue, end)| self.or_young(queue, end))).await
     }
 
-    /// Replaces the refusal to tell an offset of `queue` by 0 if a new group would begin there. That needs no further permission.
+    /// If the broker refused the query behind `found`, falls back to 0 for a young queue that a new group would start at 0 anyway. This check needs no extra permission.
     async fn or_young(
         &self,
         queue: &MessageQueue,
@@ -331,7 +331,7 @@ impl GroupStart {
         }
     }
 
-    /// Stores the start of a new group in queues with these `ends`.
+    /// Stores a new group's start offsets, given the queues' end offsets.
     async fn store_start(&self, ends: BTreeMap<MessageQueue, Option<i64>>) {
         let mut starts =
             Vec::from_iter(ends.iter().filter_map(|(queue, end)| Some((queue.clone(), (*end)?))));
@@ -351,7 +351,7 @@ impl GroupStart {
     }
 
     async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {
-        // A broker can lose one of the first two commits of a group if it gets them at the same time, so they are read back.
+        // A broker can lose one of a group's first two commits if they arrive concurrently, so read them back.
         for _ in 0..STORE_ATTEMPTS {
             self.store.write_first(starts.clone()).await;
             let stored = self.store.read(Uncommitted::NotFound, names(&starts)).await;
@@ -359,6 +359,7 @@ impl GroupStart {
                 match stored {
                     Ok(Some(_)) => _ = self.unstored.lock().remove(&queue),
                     Ok(None) => starts.push((queue, start)),
+                    // The queue stays in `unstored`, and its start offset is committed later.
                     Err(_) => {}
                 }
             }
@@ -366,7 +367,7 @@ impl GroupStart {
         self.store.flush().await;
     }
 
-    /// Waits while the number of queues with an offset grows: another consumer may be storing the start of a new group.
+    /// Waits while more queues are getting offsets, because another consumer may be storing a new group's start offsets.
     async fn wait_for_others(&self) {
         let mut missing = self.queues().await.unwrap_or_default();
         let mut before = None;
@@ -382,11 +383,11 @@ impl GroupStart {
         }
     }
 
-    /// Logs how many stored messages lie before `starts`.
+    /// Logs how many stored messages are skipped by starting at `starts`.
     async fn log_passed(&self, starts: &[(MessageQueue, i64)]) {
         let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0));
         let firsts = self.store.offsets.earliest(starts.iter().map(|(queue, _)| queue.clone())).await;
-        // If the first offset is not known, the count is the highest that is possible.
+        // If a queue's first offset is unknown, the count is an upper bound.
         let counts = starts
             .iter()
             .zip(firsts)
@@ -408,8 +409,7 @@ fn has_offset(stored: &[Result<Option<i64>, OffsetError>]) -> bool {
     stored.iter().any(|offset| matches!(offset, Ok(Some(_))))
 }
 
-/// Reads those `queues` once more whose result is a missing response. Otherwise one lost response would
-/// leave it unknown whether the group is new, and a new group would get the whole backlog.
+/// Retries the reads that timed out, once. Otherwise a single lost response would leave it unknown whether the group is new, and a new group would get the whole backlog.
 async fn retry_unanswered<T, F: Future<Output = Vec<Result<T, OffsetError>>>>(
     queues: &[MessageQueue],
     results: &mut [Result<T, OffsetError>],
@@ -431,11 +431,11 @@ fn names(starts: &[(MessageQueue, i64)]) -> Vec<MessageQueue> {
     starts.iter().map(|(queue, _)| queue.clone()).collect()
 }
 
-/// The start of a consumer or a seek: the time that [`QueuePosition::Latest`] refers to.
+/// When a consumer started or a seek was made: the time that [`QueuePosition::Latest`] refers to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartTime {
     at: Instant,
-    /// Whether a request has failed since.
+    /// Whether a lookup of the topic's route has failed since `at`.
     has_waited: bool,
 }
 
@@ -459,10 +459,10 @@ impl StartTime {
         }
     }
 
-    /// The ends that `queues` had at this time. If brokers could not be asked soon after it, they may be earlier.
+    /// The end offsets of `queues` at this time. If the brokers could not be queried promptly, the results may be lower than the true ends.
     async fn ends(self, store: &OffsetStore, queues: Vec<MessageQueue>) -> Vec<Result<i64, OffsetError>> {
         let offsets = &store.offsets;
-        // A broker that is first asked this late is slow, or has failed to respond before.
+        // After this long, the broker is slow or has failed before, and its current end could skip new messages.
         let ends = if self.has_waited || self.at.elapsed() >= MAX_SILENCE {
             offsets.end_before(self.at, &store.group, queues).await
         } else {
@@ -472,8 +472,8 @@ impl StartTime {
     }
 }
 
-/// How long a consumer that is storing a start may make no progress.
+/// How long to wait for progress from another consumer that may be storing start offsets.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
-/// Longer than the restart of a master.
+/// How long a queue without an offset waits for its master before trusting a replica. This is longer than a master takes to restart.
 const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
 const STORE_ATTEMPTS: usize = 2;

@@ -1,4 +1,4 @@
-//! Where a consumer keeps the offsets of its group: at the brokers, or in a file.
+//! Reads and writes a consumer's committed offsets, at the brokers or in a local file. Used to find start offsets, to commit, and to check for resets.
 
 mod file;
 mod replicas;
@@ -18,24 +18,24 @@ use crate::{
     runtime::futures::{BoxFuture, SyncBoxFuture, boxed, boxed_sync},
 };
 
-/// It keeps the client alive.
+/// One consumer's offset storage. It keeps the client alive.
 #[derive(Debug)]
 pub(crate) struct OffsetStore {
     pub(crate) client: Arc<ClientCore>,
     pub(crate) group: Arc<str>,
-    /// For reads, whose failures the caller reports. They go to a replica while the master is down.
+    /// The handle for offset reads. It does not log failures, because the caller reports them. Reads go to a replica while the master is down.
     pub(crate) offsets: Offsets,
     pub(crate) file: Option<Arc<OffsetFile>>,
     replicas: Arc<ReplicaCopies>,
 }
 
-/// What has become of an offset that was written.
+/// The outcome of writing one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Stored,
-    /// The broker has a reset for the queue that no pull has been told of.
+    /// The broker ignored the commit, because it has not yet reported a pending reset to a pull.
     Ignored,
-    /// With the certainty of whether the broker has it all the same.
+    /// The write failed. The certainty says whether the broker may have stored the offset anyway.
     Failed(Certainty),
 }
 
@@ -74,7 +74,7 @@ impl OffsetStore {
         self.file.is_none() && self.client.routes.lacks_master(queue.topic(), queue.broker())
     }
 
-    /// The offset of each of `queues`. For a queue without one, brokers answer as `otherwise` says.
+    /// Reads the committed offset of each queue. `otherwise` selects what brokers return for a queue without one.
     pub(crate) fn read(
         &self,
         otherwise: Uncommitted,
@@ -94,7 +94,7 @@ impl OffsetStore {
         })
     }
 
-    /// Warns if the offset may be missing because the file is from another cluster, or brokers have new names.
+    /// Reads an offset from the file. Warns if it may be missing because the file is from another cluster, or because brokers were renamed.
     fn read_file(&self, file: &OffsetFile, queue: &MessageQueue) -> Option<i64> {
         if let Some(offset) = file.offset(queue) {
             return Some(offset);
@@ -139,9 +139,9 @@ impl OffsetStore {
         })
     }
 
-    /// Commits `offsets` at the masters, and copies those that are confirmed to the replicas in the background. Failures are logged.
+    /// Commits `offsets` at the masters, and copies the confirmed offsets to the replicas in the background. Failures are logged.
     ///
-    /// If the master is gone, a replica may have been elected, and have other messages before the offset.
+    /// Unconfirmed offsets are not copied: if the master is gone, a replica may have been elected and may store different messages below the offset.
     pub(crate) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
         let calls = self.offsets.clone().repeated();
         let results = calls.commit(&self.group, offsets.clone()).await;
@@ -150,7 +150,7 @@ impl OffsetStore {
         results
     }
 
-    /// Stores the first offsets of a group, which brokers may not have created yet.
+    /// Stores a group's first offsets. Brokers that do not know the group yet are made to create it.
     pub(super) fn write_first(&self, offsets: Vec<(MessageQueue, i64)>) -> BoxFuture<'_, ()> {
         boxed(async move {
             if self.file.is_some() {
@@ -180,7 +180,7 @@ impl OffsetStore {
         self.replicas.add(offsets.into_iter().map(|(queue, offset)| (queue, offset, None)));
     }
 
-    /// Copies each offset to the server that has delivered the messages before it, if that is a replica.
+    /// Copies each offset to the server that delivered the preceding messages, if that server is a replica.
     pub(crate) fn copy_to_servers(&self, offsets: Vec<(MessageQueue, i64, Peer)>) {
         if self.file.is_none() {
             self.replicas
@@ -188,7 +188,7 @@ impl OffsetStore {
         }
     }
 
-    /// Waits until the replicas have been asked to store their copies.
+    /// Waits until all pending copies to replicas have completed or failed.
     pub(crate) async fn flush(&self) {
         self.replicas.flush().await;
     }

@@ -92,7 +92,7 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets a callback that is given each message and its tracing span before the message is processed. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
+    /// Sets a callback that can amend a message's tracing span before the message is processed. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,

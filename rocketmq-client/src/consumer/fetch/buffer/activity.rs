@@ -1,32 +1,31 @@
-//! When things last happened to a queue, and how far it is behind.
+//! A queue's activity timestamps and lag, for status reports and idle checks.
 //!
-//! **Invariant:** the lag compares an offset with an end of the same moment. With the present offset and an
-//! old end, a queue that falls behind would seem to catch up.
+//! **Invariant:** the lag compares a consumer offset and an end offset from the same moment. Comparing the current offset with an old end would make a queue that falls behind seem to catch up.
 
 use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
-/// Until an event has happened, its time is that at which the queue was added.
+/// The timestamps start out as the time when the queue was added.
 #[derive(Debug)]
 pub(crate) struct Activity {
-    /// When a pull has ended. `None` while one is in flight.
+    /// When the last pull completed. `None` while a pull is in flight.
     pub(crate) idle_since: Option<Instant>,
+    /// When the last pull response arrived.
     pub(crate) responded: Instant,
-    /// The server of that response.
+    /// The server that sent the last response.
     pub(crate) server: Option<Peer>,
-    /// The offset that the next message will have, and when the broker said so.
+    /// The queue's end offset, and when the broker reported it.
     pub(crate) end: Option<(i64, Instant)>,
     lag: Option<MeasuredLag>,
-    /// The length of the longest message in the last response with any. At least 1, and the maximum before
-    /// the first.
+    /// The size of the largest message in the last non-empty response. At least 1, and `usize::MAX` before the first such response.
     pub(super) message_bytes: usize,
-    /// When a message has begun.
+    /// When a receiver last took a message.
     pub(crate) begun: Instant,
     /// When the buffer was last empty.
     pub(super) buffered_since: Instant,
 }
 
-/// The lag when the end of the queue was last learned, from a pull or otherwise.
+/// The lag at the time the queue's end was last reported, by a pull or an offset query.
 #[derive(Clone, Copy, Debug)]
 struct MeasuredLag {
     messages: u64,
@@ -48,7 +47,7 @@ impl Activity {
         }
     }
 
-    /// Records a response that has named the `end` of a queue, which would commit `offset`.
+    /// Records a response that reported the queue's `end`. `offset` is the current offset to commit.
     pub(super) fn record_response(&mut self, offset: Option<i64>, end: i64, now: Instant) {
         self.responded = now;
         self.end = Some((end, now));
@@ -63,7 +62,7 @@ impl Activity {
     pub(super) fn lag(&self, offset: Option<i64>) -> Option<u64> {
         let measured = self.lag?;
         match self.end {
-            // The pull in flight would have brought a later message, so this end is current.
+            // The long poll in flight would have returned a newer message, so this end is still current.
             Some((end, _)) if self.idle_since.is_none() && measured.at <= self.responded => {
                 Some(distance(offset?, end))
             }
@@ -71,7 +70,7 @@ impl Activity {
         }
     }
 
-    /// The messages from `offset` to the last known end.
+    /// The number of messages from `offset` to the last known end.
     pub(super) fn known_backlog(&self, offset: i64) -> Option<u64> {
         Some(distance(offset, self.lag?.end))
     }
@@ -89,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_lag_follows_the_offset_only_while_the_end_is_current() {
-        // A response has named the end 100 at the offset 10. The offset is 40 now.
+        // A response reported the end as 100 when the offset was 10. The offset is now 40.
         for (is_pulling, end_at_offset_20, lag, backlog) in
             [(true, None, 60, 60), (false, None, 90, 60), (true, Some(500), 480, 460), (false, Some(5), 0, 0)]
         {

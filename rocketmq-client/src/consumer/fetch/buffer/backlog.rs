@@ -1,4 +1,6 @@
-//! The buffered messages of one queue, and which of them may begin.
+//! One queue's buffered messages, and which of them are ready for delivery.
+//!
+//! For ordered consumers, each key works like a lock: one message or batch *holds* the key, and later messages with that key wait. In queue order, all messages have the same key. `QueueState` owns the backlog, under the buffer's lock.
 
 use std::{
     cmp::Reverse,
@@ -13,14 +15,14 @@ use crate::{
     message::received::{BufferedMessage, CorruptMessage},
 };
 
-/// A message is ready unless it is delayed, or an earlier one with the same key holds that key.
+/// A message is ready unless it is waiting for a retry, or an earlier message holds its key.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// Ordered by offset.
     ready: VecDeque<BufferEntry>,
-    /// The keys that are held. They are hashes already, and the buffer limits their number.
+    /// The keys that are held. A fast hasher is enough: keys are already hashes, and the buffer bounds their number.
     keys: FxHashMap<u64, Key>,
-    /// Failed messages by the end of their delay, and by offset.
+    /// Failed messages, sorted by retry time and then by offset.
     delayed: BTreeMap<(Instant, i64), Delayed>,
     size: Size,
 }
@@ -29,7 +31,7 @@ pub(super) struct Backlog {
 #[derive(Debug)]
 pub(crate) struct BufferEntry {
     pub(crate) offset: i64,
-    /// The hash of its key. `None` if it may run beside any other one.
+    /// The hash of the ordering key. `None` if the entry may be processed concurrently with any other.
     pub(crate) key: Option<u64>,
     pub(crate) content: EntryContent,
 }
@@ -37,16 +39,15 @@ pub(crate) struct BufferEntry {
 #[derive(Debug)]
 pub(crate) enum EntryContent {
     Message(BufferedMessage),
-    /// It waits in the buffer, so that no commit passes it before it is reported. Its offset is the lowest
-    /// that it can have.
+    /// A record that cannot be decoded. It is buffered so that no commit passes it before it is reported. The entry uses the lowest offset that the record can have.
     Unreadable(Box<CorruptMessage>),
-    /// Why the queue has no more messages.
+    /// The error that stopped the queue's pulls.
     Failure(Box<ReceiveError>),
 }
 
 #[derive(Debug)]
 struct Key {
-    /// The number of its messages that are ready, in progress or delayed. Only a batch has more than one.
+    /// The number of messages with this key that are ready, in progress or delayed. Only batches raise it above one.
     holders: usize,
     /// Ordered by offset.
     waiting: VecDeque<BufferEntry>,
@@ -55,11 +56,11 @@ struct Key {
 #[derive(Debug)]
 enum Delayed {
     Entry(BufferEntry),
-    /// The message is back among those that wait for this key, and holds it until the delay ends.
+    /// The failed message is back in this key's wait queue, and holds the key until its delay expires.
     Key(u64),
 }
 
-/// The keys that a batch holds and for which messages wait, by the offset of the first one.
+/// The keys that a batch holds and that other messages wait for, ordered by the first waiting offset.
 #[derive(Debug, Default)]
 pub(crate) struct BatchKeys(BinaryHeap<Reverse<(i64, u64)>>);
 
@@ -81,12 +82,12 @@ impl Backlog {
         self.size
     }
 
-    /// The first entry that may begin.
+    /// The first ready entry.
     pub(super) fn peek(&self) -> Option<&BufferEntry> {
         self.ready.front()
     }
 
-    /// Adds an entry whose offset is not lower than any other of its key.
+    /// Adds an entry. Entries with the same key must be added in offset order.
     pub(super) fn push(&mut self, entry: BufferEntry) {
         self.count(&entry);
         match entry.key.map(|key| self.keys.entry(key)) {
@@ -103,19 +104,19 @@ impl Backlog {
         }
     }
 
-    /// Takes the first entry that may begin. It holds its key until [`release`](Self::release).
+    /// Takes the first ready entry. It holds its key until [`release`](Self::release).
     pub(super) fn pop(&mut self) -> Option<BufferEntry> {
         let entry = self.ready.pop_front()?;
         self.discount(&entry);
         Some(entry)
     }
 
-    /// Prepares [`pop_for`](Self::pop_for) for a batch that holds `keys`, each named once.
+    /// Prepares [`pop_for`](Self::pop_for) for a batch that holds `keys`, which must not contain duplicates.
     pub(super) fn batch_keys(&self, keys: impl IntoIterator<Item = u64>) -> BatchKeys {
         BatchKeys(keys.into_iter().filter_map(|key| self.first_waiting(key)).collect())
     }
 
-    /// Takes the first entry that is ready, or only waits for messages of the batch.
+    /// Takes the first entry that is ready, or that waits only for a key held by this batch.
     pub(super) fn pop_for(&mut self, BatchKeys(batch): &mut BatchKeys) -> Option<BufferEntry> {
         let entry = match batch.peek().copied() {
             Some(Reverse((offset, key))) if self.peek().is_none_or(|ready| offset < ready.offset) => {
@@ -125,6 +126,7 @@ impl Backlog {
                 held.holders += 1;
                 entry
             }
+            // An error is not part of a batch. The next receive returns it.
             _ if matches!(self.ready.front()?.content, EntryContent::Failure(_)) => return None,
             _ => self.ready.pop_front()?,
         };
@@ -137,7 +139,7 @@ impl Backlog {
         Some(Reverse((self.keys.get(&key)?.waiting.front()?.offset, key)))
     }
 
-    /// Ends one hold of `key`. After the last one, its next message becomes ready.
+    /// Releases one hold on `key`. After the last hold, the next message with that key becomes ready.
     pub(super) fn release(&mut self, key: Option<u64>) {
         let Some(hash_map::Entry::Occupied(mut held)) = key.map(|key| self.keys.entry(key)) else { return };
         if held.get().holders > 1 {
@@ -149,8 +151,7 @@ impl Backlog {
         }
     }
 
-    /// Takes back an entry that has begun. It is ready again from `due` on, and before the later ones of its
-    /// key.
+    /// Returns an entry that was handed out. It becomes ready at `due`, or immediately for `None`, ahead of later messages with its key.
     pub(super) fn put_back(&mut self, entry: BufferEntry, due: Option<Instant>) {
         self.count(&entry);
         let offset = entry.offset;
@@ -167,7 +168,7 @@ impl Backlog {
         }
     }
 
-    /// Ends the delays that are over at `now`. Returns the end of the next one.
+    /// Makes messages ready whose retry delay has expired. Returns when the next delay expires.
     pub(super) fn end_delays(&mut self, now: Instant) -> Option<Instant> {
         loop {
             let first = self.delayed.first_entry()?;
@@ -186,7 +187,7 @@ impl Backlog {
         }
     }
 
-    /// Drops the entries from `offset` on, unless they are delayed. Returns the offset of the first one.
+    /// Drops the entries from `offset` on, unless they are delayed. Returns the lowest dropped offset.
     pub(super) fn truncate(&mut self, offset: i64) -> Option<i64> {
         let split =
             |list: &mut VecDeque<BufferEntry>| list.split_off(list.partition_point(|it| it.offset < offset));
@@ -209,22 +210,22 @@ impl Backlog {
         all.filter(|entry| entry.offset < end).count() as u64
     }
 
-    /// The offset of the first waiting entry of the key for which most entries wait.
+    /// The first offset in the longest wait queue of any key.
     pub(super) fn first_of_busiest_key(&self) -> Option<i64> {
         let waits =
             self.keys.values().filter_map(|key| Some((key.waiting.len(), key.waiting.front()?.offset)));
         waits.max().map(|(_, offset)| offset)
     }
 
-    /// Whether a message of `key` is buffered or in progress.
+    /// Whether a message with `key` is buffered or in progress.
     pub(super) fn has_key(&self, key: u64) -> bool {
         self.keys.contains_key(&key)
     }
 
-    /// Drops the entries that wait for their keys. Those that have failed stay, with their attempts. Returns
-    /// the offsets for each key.
+    /// Drops the entries that wait for their keys, and returns their offsets by key. Failed messages are kept, to preserve their attempt counts.
     pub(super) fn drop_waiting(&mut self) -> Vec<(u64, Vec<i64>)> {
         let split = |(key, held): (&u64, &mut Key)| {
+            // Each holder may be a failed message at the front of the wait queue, so that many entries stay.
             (held.waiting.len() > held.holders).then(|| (*key, held.waiting.split_off(held.holders)))
         };
         let mut dropped = Vec::from_iter(self.keys.iter_mut().filter_map(split));
@@ -243,7 +244,7 @@ impl Backlog {
         self.truncate(i64::MIN);
     }
 
-    /// Frees the room that earlier entries have needed.
+    /// Frees unused memory.
     pub(super) fn shrink(&mut self) {
         self.ready.shrink_to_fit();
         self.keys.shrink_to_fit();

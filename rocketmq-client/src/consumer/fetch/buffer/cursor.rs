@@ -1,7 +1,6 @@
-//! Where the next pull of a queue begins.
+//! The position of a queue's next pull. The puller advances it, and seeks, resets and hand-overs interrupt it.
 //!
-//! **Invariant:** only a pull of the current epoch moves the cursor. A seek or a hand-over begins a new
-//! epoch, so a response that was on its way has no effect.
+//! **Invariant:** only a pull from the current epoch advances the cursor. A seek or a hand-over starts a new epoch, so a response that was already in flight has no effect.
 
 use crate::consumer::offsets::position::QueuePosition;
 
@@ -10,18 +9,18 @@ pub(crate) struct PullCursor {
     epoch: Epoch,
     seek_epoch: Epoch,
     next: PullStart,
-    /// Whether the pulls have ended, because the queue does not have the offset.
+    /// Whether pulling has stopped because the offset is out of range.
     has_failed: bool,
 }
 
-/// The time between two interruptions of the pulls, such as seeks. Later epochs have higher numbers.
+/// A counter that increases whenever a queue's pulls are interrupted, for example by a seek.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Epoch(u64);
 
 /// Where pulls begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PullStart {
-    /// Where the group is.
+    /// At the group's committed offset, which has yet to be looked up.
     #[default]
     Committed,
     At(QueuePosition),
@@ -38,7 +37,7 @@ impl PullCursor {
         self.epoch
     }
 
-    /// The epoch that began with the last seek. Outcomes of messages from earlier epochs no longer count.
+    /// The epoch started by the last seek. Outcomes of messages from earlier epochs are ignored.
     pub(crate) const fn seek_epoch(&self) -> Epoch {
         self.seek_epoch
     }
@@ -56,22 +55,22 @@ impl PullCursor {
         }
     }
 
-    /// The same, but `None` if `epoch` has ended.
+    /// Like [`next_offset`](Self::next_offset), but `None` if `epoch` is stale.
     pub(crate) fn next_offset_in(&self, epoch: Epoch) -> Option<i64> {
         if self.epoch == epoch { self.next_offset() } else { None }
     }
 
-    /// Sets the offset of the next pull. Returns false if `epoch` has ended.
+    /// Sets the offset of the next pull. Returns false if `epoch` is stale.
     pub(crate) fn begin_at(&mut self, epoch: Epoch, offset: i64) -> bool {
         if self.epoch != epoch {
-            // The queue has moved since the caller asked the broker, so `offset` is stale.
+            // The queue was interrupted after the caller queried the broker, so `offset` is stale.
             return false;
         }
         self.next = PullStart::At(QueuePosition::Offset(offset));
         true
     }
 
-    /// Allows no further pull, unless `epoch` has ended. Returns the offset at which the pulls have failed.
+    /// Stops further pulls, unless `epoch` is stale. Returns the offset at which pulling failed.
     pub(super) fn fail(&mut self, epoch: Epoch) -> Option<i64> {
         let offset = self.next_offset_in(epoch)?;
         self.has_failed = true;
@@ -83,18 +82,18 @@ impl PullCursor {
         self.epoch = self.epoch.next();
     }
 
-    /// Begins a new epoch at `offset`. Unlike after a seek, the messages pulled so far still count.
+    /// Starts a new epoch at `offset`. Unlike a seek, this keeps the messages pulled so far valid.
     pub(super) const fn continue_at(&mut self, offset: i64) {
         self.interrupt();
         self.next = PullStart::At(QueuePosition::Offset(offset));
     }
 
-    /// Begins a new epoch, because the buffer has dropped its entries from `first_dropped` on, if it had any.
+    /// Starts a new epoch after the buffer was truncated, so that the entries from `first_dropped` on are pulled again.
     pub(super) fn rewind(&mut self, first_dropped: Option<i64>) {
-        // The entry of a failure may be among the dropped ones. The next pull finds the failure again.
+        // A failure entry may have been dropped too. The next pull will detect the failure again.
         self.has_failed = false;
         match (first_dropped, self.next_offset()) {
-            // The pulls may have gone further back already, for a deferred key.
+            // The cursor may already have been rewound further, for a deferred key.
             (Some(first), Some(next)) => self.continue_at(first.min(next)),
             (Some(first), None) => self.continue_at(first),
             (None, _) => self.interrupt(),
@@ -114,7 +113,7 @@ mod tests {
 
     type Change = fn(&mut PullCursor);
 
-    /// Each change of a cursor at 10: its next offset, whether it is a seek, and whether it ends a failure.
+    /// Each change to a cursor at offset 10, with the resulting offset, whether the change is a seek, and whether it clears a failure.
     const CHANGES: [(Change, Option<i64>, bool, bool); 7] = [
         (PullCursor::interrupt, Some(10), false, false),
         (|cursor| *cursor = cursor.after_seek(QueuePosition::Offset(3)), Some(3), true, true),

@@ -1,20 +1,20 @@
-//! The keys of a queue whose messages were dropped from the buffer, and are pulled again later.
+//! Deferred keys: ordering keys whose messages were evicted from the buffer, to be pulled again later.
+//!
+//! The puller defers keys when its queue stalls (`puller::demand`). `QueueState::finish` resumes them.
 
 use std::collections::HashMap;
 
-/// A key that is stuck would fill the buffer with its later messages, and so stop all other keys. Those
-/// messages are dropped instead. Once the key is free, the queue goes back to the first one, and passes over
-/// the messages of other keys until it is where it was.
+/// A stuck key would fill the buffer with its later messages and block all other keys, so those messages are dropped. Once the key is free, the queue rewinds to the first dropped message, and skips messages with other keys until it reaches its previous position.
 #[derive(Debug, Default)]
 pub(super) struct DeferredKeys {
     keys: HashMap<u64, DeferredKey>,
-    /// How far the queue had been pulled when it last went back, or dropped a message.
+    /// The highest offset that pulls have reached while keys were deferred.
     pulled_to: i64,
 }
 
 #[derive(Debug)]
 struct DeferredKey {
-    /// Its messages from this offset on are still to be pulled.
+    /// The key's messages from this offset on still have to be pulled.
     from: i64,
     is_resumed: bool,
 }
@@ -30,16 +30,15 @@ impl DeferredKeys {
         offset < self.pulled_to
     }
 
-    /// Drops the messages of `key` from the offset `from` on. Returns where the pulls continue, which are at
-    /// `next`.
+    /// Defers the messages with `key` from offset `from` on. `next` is the current pull offset. Returns the offset at which to continue pulling.
     pub(super) fn defer(&mut self, key: u64, from: i64, next: i64) -> i64 {
         self.keys.insert(key, DeferredKey { from, is_resumed: false });
         self.pulled_to = self.pulled_to.max(next);
+        // Unless another key is still catching up, there is no reason to reread old messages.
         if self.keys.values().any(|key| key.is_resumed) { next } else { self.pulled_to }
     }
 
-    /// Takes the messages of `key` again. Returns the offset that the pulls have to go back to, if the key
-    /// was deferred.
+    /// Accepts messages with `key` again. If the key was deferred, returns the offset to rewind to.
     pub(super) fn resume(&mut self, key: u64) -> Option<i64> {
         let key = self.keys.get_mut(&key).filter(|key| !key.is_resumed)?;
         key.is_resumed = true;

@@ -1,4 +1,4 @@
-//! How long a member trusts that a queue is its own.
+//! The lease on a queue: how long a group member may assume that it still holds the broker's queue lock.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,11 +6,11 @@ use tokio::time::Instant;
 
 use crate::runtime::system::wall_clock;
 
-/// Begins before a lock is requested, and so ends before the lock does.
+/// A lease starts before the lock is requested, so it expires before the lock does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLease {
     pub(crate) began: Instant,
-    /// The monotonic clock stands still while a machine is suspended.
+    /// The expiry by the wall clock, because the monotonic clock stops while the machine is suspended.
     wall_until: SystemTime,
 }
 

@@ -1,7 +1,6 @@
-//! How far a consumer has given up a queue, and the entries in progress that a hand-over waits for.
+//! A queue's hand-over phase, and the count of entries in progress that a hand-over waits for.
 //!
-//! **Invariant:** a released or lost queue never becomes active again, since another member may have begun.
-//! Entries stay in progress through seeks and changes of the phase.
+//! **Invariant:** a released or lost queue never becomes active again, because another member may already be consuming it. Entries stay in progress across seeks and phase changes.
 
 use tokio::time::Instant;
 
@@ -16,22 +15,20 @@ pub(crate) struct Lifecycle {
 /// The steps by which a consumer gives up a queue.
 ///
 /// ```text
-/// Active ──out of the share, or closed──▶ Draining ──finished, or out of time──▶ Released
-///    └───────────────────────────────────────┴──another member may have it─────▶ Lost
+/// Active ──unassigned, or closed──▶ Draining ──finished, or timed out──▶ Released
+///    └─────────────────────────────────┴──another member may own it────▶ Lost
 /// ```
 ///
-/// A draining queue that returns to the share is active again. A released queue is removed and unlocked after
-/// its commit, and a lost one is only removed.
+/// A draining queue becomes active again if a rebalance assigns it back. A released queue is committed, then removed and unlocked. A lost queue is only removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     #[default]
     Active,
-    /// Nothing is pulled. Only messages below those that have begun are left: without them, the offset could
-    /// not pass the finished ones.
+    /// Nothing is pulled. Only messages below the highest delivered offset stay buffered, because the committed offset cannot pass finished messages until these gaps are filled.
     Draining,
-    /// No message begins.
+    /// No more messages are delivered.
     Released,
-    /// No message begins, and nothing is committed, since that could set the next owner back.
+    /// No more messages are delivered, and nothing is committed, because a commit could rewind the next owner.
     Lost,
 }
 
@@ -49,12 +46,12 @@ impl Lifecycle {
         self.finished
     }
 
-    /// When an entry has last finished while the queue was draining.
+    /// When an entry last finished while the queue was draining.
     pub(crate) const fn last_progress(&self) -> Option<Instant> {
         self.last_progress
     }
 
-    /// Moves on to `phase`. Returns false if the queue is that far already.
+    /// Advances to `phase`. Returns false if the queue has already reached or passed it.
     pub(super) fn advance(&mut self, phase: Phase) -> bool {
         if phase <= self.phase {
             return false;
@@ -84,7 +81,7 @@ impl Lifecycle {
         }
     }
 
-    /// Ends an entry in progress, with any outcome. Returns whether it was the last that a hand-over awaits.
+    /// Records that an entry is no longer in progress, whatever its outcome. Returns true if it was the last entry that a hand-over was waiting for.
     pub(super) fn end(&mut self) -> bool {
         self.in_progress -= 1;
         self.phase != Phase::Active && self.in_progress == 0

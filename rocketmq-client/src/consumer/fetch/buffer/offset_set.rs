@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-/// Adjacent offsets are stored as a range, so that an application that never acks needs no memory for each
-/// message.
+/// Adjacent offsets are stored as ranges, so memory does not grow per message if the application never acks.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetSet {
-    /// The ranges by their start, without the last one.
+    /// All ranges except the last, keyed by their start.
     earlier: BTreeMap<i64, RangeEnd>,
     /// The range that grows. If messages are finished in order, it is usually the only one.
     last: Range<i64>,
@@ -17,7 +16,7 @@ pub(crate) struct OffsetSet {
 #[derive(Clone, Copy, Debug)]
 struct RangeEnd {
     offset: i64,
-    /// How many offsets were added below it.
+    /// How many offsets were added below `offset`.
     added: u64,
 }
 
@@ -54,8 +53,7 @@ impl OffsetSet {
         }
     }
 
-    /// Takes back `offset` and all higher ones, as if they had never been added. No higher one may have been
-    /// removed.
+    /// Removes `offset` and all higher offsets, as if they had never been added. The caller must not have removed a higher offset before.
     pub(super) fn truncate(&mut self, offset: i64) {
         let before = self.len();
         self.remove(offset);
@@ -88,8 +86,7 @@ impl OffsetSet {
         self.ranges().map(|range| range.end.min(end).abs_diff(range.start.min(end))).sum()
     }
 
-    /// How many offsets above the first one were removed. It is right if all from the first one on were added
-    /// in their order.
+    /// How many offsets above the first were removed. Exact only if the offsets from the first on were added in ascending order.
     pub(super) fn removed_after_first(&self) -> u64 {
         let Some((start, end)) = self.earlier.first_key_value() else { return 0 };
         (self.added.saturating_sub(end.added) + end.offset.abs_diff(*start)).saturating_sub(self.len())

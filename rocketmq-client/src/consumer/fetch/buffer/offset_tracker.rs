@@ -1,8 +1,6 @@
-//! Which of the offsets that a queue has pulled since its last seek are unfinished.
+//! Tracks which of the offsets pulled since a queue's last seek are unfinished. A message has *begun* once a receiver has taken it from the buffer.
 //!
-//! **Invariant:** an offset is unfinished from its arrival until it is finished, in whatever order the
-//! messages run. A message that fails or is dropped stays unfinished. The only other way out is for offsets
-//! that will be pulled again.
+//! **Invariant:** an offset is unfinished from its arrival until it is finished, in whatever order messages are processed. A failed or dropped message stays unfinished. Otherwise an offset is removed only if it is unreadable or will be pulled again.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -16,11 +14,11 @@ pub(crate) struct OffsetTracker {
     unacked: u64,
     begun_to: i64,
     finished_to: i64,
-    /// From which offset on messages have begun when, to within [`TIME_RESOLUTION`].
+    /// Sampled delivery times. Messages from each offset on began at the paired time, to within [`TIME_RESOLUTION`].
     begin_times: VecDeque<(i64, Instant)>,
     /// The earliest time for the next entry of `begin_times`. `None` before the first entry.
     next_begin_time: Option<Instant>,
-    /// The first message that the application has dropped, and that is not delivered again.
+    /// The lowest offset that the application dropped and that will not be redelivered.
     dropped: Option<i64>,
 }
 
@@ -28,7 +26,7 @@ pub(crate) struct OffsetTracker {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FirstUnfinished {
     pub(crate) offset: i64,
-    /// About when the message began.
+    /// Approximately when the message began.
     pub(crate) began: Instant,
     pub(crate) is_dropped: bool,
 }
@@ -51,7 +49,7 @@ impl OffsetTracker {
         self.unfinished.insert(offset);
     }
 
-    /// Forgets an entry that no handler gets now: it cannot be read, or will be pulled again.
+    /// Forgets an entry that is not delivered, because it is unreadable or will be pulled again.
     pub(super) fn remove(&mut self, offset: i64) {
         self.unfinished.remove(offset);
     }
@@ -65,7 +63,7 @@ impl OffsetTracker {
     pub(super) fn begin(&mut self, offset: i64, now: Instant) {
         self.unacked += 1;
         if offset < self.begun_to {
-            // The message is repeated or was overtaken, so an earlier time covers its offset.
+            // The message is a retry or was overtaken, so an existing sample covers its offset.
             return;
         }
         self.begun_to = offset.saturating_add(1);
@@ -75,7 +73,7 @@ impl OffsetTracker {
     }
 
     fn add_begin_time(&mut self, offset: i64, now: Instant) {
-        // An entry is of no use once the next one also covers the first unfinished message.
+        // A sample is obsolete once the next sample also covers the first unfinished message.
         let first = self.unfinished.first();
         while self.begin_times.get(1).is_some_and(|(from, _)| Some(*from) <= first) {
             self.begin_times.pop_front();
@@ -86,24 +84,24 @@ impl OffsetTracker {
         }
     }
 
-    /// Records that a message which has begun is finished.
+    /// Records that a delivered message is finished.
     pub(super) fn finish(&mut self, offset: i64) {
         self.unfinished.remove(offset);
         self.unacked -= 1;
         self.finished_to = self.finished_to.max(offset.saturating_add(1));
     }
 
-    /// Records that a message which has begun is back with the consumer.
+    /// Records that a delivered message was returned for redelivery.
     pub(super) const fn repeat(&mut self) {
         self.unacked -= 1;
     }
 
-    /// Records that a message which has begun will get no outcome.
+    /// Records that a delivered message was dropped without an outcome.
     pub(super) fn abandon(&mut self, offset: i64) {
         self.dropped = Some(self.dropped.map_or(offset, |first| first.min(offset)));
     }
 
-    /// Frees the memory that an earlier backlog has needed.
+    /// Frees unused memory.
     pub(super) fn shrink(&mut self) {
         self.begin_times.shrink_to_fit();
     }
@@ -138,12 +136,13 @@ impl OffsetTracker {
             return None;
         }
         let covering = self.begin_times.iter().rfind(|(from, _)| *from <= offset);
-        // A message of a deferred key is pulled again, and can lie before all entries.
+        // A message with a deferred key is pulled again, so its offset can precede all samples.
         let &(_, began) = covering.or(self.begin_times.front())?;
         Some(FirstUnfinished { offset, began, is_dropped: self.dropped == Some(offset) })
     }
 }
 
+/// The minimum time between samples of delivery times. Sampling avoids storing a timestamp per message.
 const TIME_RESOLUTION: Duration = Duration::from_secs(1);
 const MAX_BEGIN_TIMES: usize = 1_024;
 
@@ -156,8 +155,7 @@ mod tests {
         type Step = fn(&mut OffsetTracker, Instant);
         let mut tracker = OffsetTracker::new();
         let start = Instant::now();
-        // One step a second. After each: the unfinished and the unacked messages, and of the first that has
-        // begun its offset, the second of its beginning, and whether it was dropped.
+        // One step per second. Expected after each: the unfinished count, the unacked count, and the first unfinished message as (offset, second of delivery, whether it was dropped).
         let steps: [(Step, _); 11] = [
             (|it, _| (10..16).for_each(|offset| it.insert(offset)), (6, 0, None)),
             (|it, now| it.begin(10, now), (6, 1, Some((10, 1, false)))),

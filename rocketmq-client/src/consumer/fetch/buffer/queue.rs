@@ -1,18 +1,16 @@
-//! The state of one queue of a consumer. Each part keeps one invariant, and this file has the changes that
-//! span several parts.
+//! The state of one queue in the buffer. The puller, receivers, deliveries and the commit loop change it through `Buffer::update`, under the buffer's lock. Each part maintains one invariant, and this file contains the transitions that span several parts.
 //!
-//! | part | knows | at a seek |
+//! | part | tracks | on a seek |
 //! |---|---|---|
-//! | [`PullCursor`] | where the next pull begins | replaced |
+//! | [`PullCursor`] | where the next pull starts | replaced |
 //! | [`OffsetTracker`] | which pulled offsets are unfinished | replaced |
 //! | [`DeferredKeys`] | which messages were dropped to be pulled again | replaced |
-//! | [`Backlog`] | the buffered messages, and which may begin | emptied, but for the keys in progress |
-//! | [`StoredOffset`] | which offset the broker has | told |
-//! | [`Lifecycle`] | how far the queue is given up | kept |
-//! | [`Activity`] | times and the lag | kept |
+//! | [`Backlog`] | the buffered messages, and which are ready | cleared, except for keys in progress |
+//! | [`StoredOffset`] | which offset the broker has stored | notified |
+//! | [`Lifecycle`] | the hand-over phase | kept |
+//! | [`Activity`] | timestamps and the lag | kept |
 //!
-//! Each message that is not finished is with one of the first three parts. So the offset to commit is the
-//! lowest of theirs.
+//! Every unfinished message is covered by one of the first three parts, so the offset to commit is the lowest of their offsets. A *gap* is an unfinished message that a finished message has overtaken.
 
 use std::{
     net::SocketAddr,
@@ -54,10 +52,10 @@ pub(crate) struct QueueState {
     pub(crate) activity: Activity,
     /// `None` if no other member can take the queue.
     pub(crate) lease: Option<QueueLease>,
-    /// Set if the queue only holds a message of an operator, who waits for its result.
+    /// Set for a temporary queue that carries one message delivered by an operator. The message's result is sent to this channel.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
-    /// The message that was read last, by which the broker can be recognized on a new connection.
+    /// The last message read, which is used to recognize the broker on a new connection.
     pub(crate) last_read: Option<StoredMessage>,
     is_paused: bool,
     pub(crate) signals: Arc<QueueSignals>,
@@ -69,11 +67,11 @@ pub(crate) struct QueueState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueueId {
     pub(super) number: u64,
-    /// The index of its topic in the consumer.
+    /// The index of the queue's topic among the consumer's topics.
     pub(crate) topic: usize,
 }
 
-/// What tells a message from another one that a broker has stored in its place.
+/// A fingerprint that distinguishes a message from another message stored at the same offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredMessage {
     pub(crate) offset: i64,
@@ -88,33 +86,33 @@ impl StoredMessage {
     }
 }
 
-/// A reset that the queue has followed.
+/// An offset reset that was applied to the queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reset {
     pub(crate) offset: i64,
     pub(crate) at: Instant,
-    /// The epoch that began with it.
+    /// The epoch that the reset started.
     epoch: Epoch,
 }
 
 /// The response to a pull.
 #[derive(Debug)]
 pub(crate) struct Pulled {
-    /// In the order of their offsets.
+    /// Sorted by offset.
     pub(crate) entries: Vec<BufferEntry>,
     pub(crate) next_offset: i64,
-    /// The offset that the next message of the queue will have.
+    /// The queue's end offset, which the next produced message will get.
     pub(crate) end: i64,
-    /// The first and the last message, which the filter may have rejected.
+    /// The response's first and last message, before client-side filtering.
     pub(crate) bounds: Option<(StoredMessage, StoredMessage)>,
 }
 
 /// The messages that a consumer leaves behind in its queues.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leftovers {
-    /// They are in progress, or finished ones have overtaken them.
+    /// Messages that are in progress, or were overtaken by finished messages.
     pub(crate) unfinished: u64,
-    /// They are finished, but come after the first one that is not.
+    /// Finished messages that will be redelivered because they follow an unfinished message.
     pub(crate) repeated: u64,
 }
 
@@ -162,12 +160,12 @@ impl QueueState {
         firsts.into_iter().flatten().min()
     }
 
-    /// Whether a move to `offset` could repeat a message.
+    /// Whether seeking to `offset` could redeliver a message.
     pub(crate) fn has_passed(&self, offset: i64) -> bool {
         offset < self.tracker.begun_to() || Some(offset) < self.offset()
     }
 
-    /// Whether the broker has the offset to commit. `None` if there is none.
+    /// Whether the broker has stored the offset to commit. `None` until that offset is known.
     pub(crate) fn is_committed(&self) -> Option<bool> {
         Some(self.stored.has(self.offset()?))
     }
@@ -187,7 +185,7 @@ impl QueueState {
 
 /// Pulling.
 impl QueueState {
-    /// Where the next pull begins. `None` while there is to be none.
+    /// Where the next pull starts. `None` while the queue must not be pulled.
     pub(crate) fn next_pull(&self) -> Option<(Epoch, PullStart)> {
         if self.phase() != Phase::Active || self.is_paused {
             return None;
@@ -203,14 +201,14 @@ impl QueueState {
         }
     }
 
-    /// Sets where the group is, unless `epoch` has ended.
+    /// Sets the queue's start offset, unless `epoch` is stale.
     pub(crate) fn start(&mut self, epoch: Epoch, start: Start, now: Instant) {
         if self.cursor.begin_at(epoch, start.offset) {
             self.stored.begin(start, now);
         }
     }
 
-    /// Adds the response to a pull, unless `epoch` has ended.
+    /// Adds a pull response, unless `epoch` is stale.
     pub(crate) fn add(&mut self, epoch: Epoch, pulled: Pulled, now: Instant) {
         let Some(mut next) = self.cursor.next_offset_in(epoch) else {
             // The cursor has moved since the request, so these messages may not follow the buffered ones.
@@ -219,7 +217,7 @@ impl QueueState {
         if self.backlog.size().messages == 0 {
             self.activity.buffered_since = now;
             if pulled.entries.is_empty() {
-                // The queue is quiet, and need not keep the memory of its last backlog.
+                // The queue is idle, so free the memory of its last backlog.
                 self.backlog.shrink();
                 self.tracker.shrink();
             }
@@ -231,13 +229,12 @@ impl QueueState {
             self.last_read = Some(last);
         }
         for mut entry in pulled.entries {
-            // A batch that is stored as one record is returned as a whole.
+            // Skip duplicates: pipelined pulls can overlap, and a batch stored as one record is returned whole.
             if entry.offset < next && matches!(entry.content, EntryContent::Message(_)) {
                 continue;
             }
             if entry.offset < next {
-                // An unreadable record is still reported. Its offset may be that of an unfinished message,
-                // which the report must not finish.
+                // An unreadable record is still reported. Its offset may belong to an unfinished message, which the report must not mark as finished.
                 entry.offset = NO_OFFSET;
                 self.backlog.put_back(entry, None);
                 continue;
@@ -254,21 +251,20 @@ impl QueueState {
         self.activity.record_response(self.offset(), pulled.end, now);
     }
 
-    /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
+    /// Stops pulling, unless `epoch` is stale. A receiver gets `failure` after the buffered messages.
     pub(crate) fn fail(&mut self, epoch: Epoch, failure: EntryContent) {
         if let Some(offset) = self.cursor.fail(epoch) {
             self.backlog.push(BufferEntry { offset, key: None, content: failure });
         }
     }
 
-    /// Ends the pull in flight, and keeps what is buffered.
+    /// Makes the puller cancel the pull in flight. Buffered messages are kept.
     pub(crate) fn interrupt(&mut self) {
         self.cursor.interrupt();
         self.signal(Signal::Changed);
     }
 
-    /// Makes room for other keys: drops the messages that wait for theirs, and pulls them again once those
-    /// are free. Returns their number.
+    /// Frees capacity for other keys by dropping the messages that wait for a key. They are pulled again once their key is free. Returns the number of dropped messages.
     pub(crate) fn defer_waiting(&mut self) -> usize {
         let Some(next) = self.cursor.next_offset() else { return 0 };
         let mut continued = next;
@@ -284,7 +280,7 @@ impl QueueState {
         dropped
     }
 
-    /// Goes back to the dropped messages of `key`, if it has no others left.
+    /// Rewinds to the dropped messages of a deferred `key`, once no message with that key is buffered or in progress.
     fn resume_deferred(&mut self, key: u64) {
         if self.deferred.first().is_none() {
             // No key is deferred, which is the usual case.
@@ -300,15 +296,15 @@ impl QueueState {
         }
     }
 
-    /// Moves the pulls, and keeps what is buffered.
+    /// Moves the pull cursor, and keeps the buffered messages.
     fn continue_at(&mut self, offset: i64) {
         self.cursor.continue_at(offset);
         self.signal(Signal::Changed);
     }
 
-    /// Ends the pull in flight, and drops the messages after those that have begun.
+    /// Makes the puller cancel the pull in flight, and drops the messages after the highest delivered offset.
     fn stop_pulls(&mut self) {
-        // A record without an offset stays, since no pull could go back to it.
+        // A record without an offset is kept, because it could not be pulled again.
         let first_dropped = self.backlog.truncate(self.tracker.begun_to().max(NO_OFFSET + 1));
         if let Some(first) = first_dropped {
             self.tracker.truncate(first);
@@ -318,8 +314,7 @@ impl QueueState {
         self.signal(Signal::Changed);
     }
 
-    /// Continues at `position`. Buffered messages are dropped, and results of earlier messages no longer
-    /// count.
+    /// Repositions the queue. Buffered messages are dropped, and outcomes of earlier deliveries are ignored.
     pub(crate) fn seek(&mut self, position: QueuePosition) {
         self.cursor = self.cursor.after_seek(position);
         self.tracker = OffsetTracker::new();
@@ -331,17 +326,16 @@ impl QueueState {
         self.signal(Signal::Changed);
     }
 
-    /// Continues at the `position` that the application has chosen. No stored offset replaces it.
+    /// Seeks to a `position` chosen by the application, which takes precedence over the stored offset.
     pub(crate) fn choose(&mut self, position: QueuePosition) {
         self.seek(position);
         self.stored.chosen();
     }
 
-    /// Continues at the offset that an operator has chosen, which the consumer has asked for in the epoch
-    /// `asked`. Returns false if it has learned of the same reset in another way since.
+    /// Applies an operator's reset to `offset`, learned from a request sent in epoch `asked`. Returns false if the same reset has been applied since then.
     pub(crate) fn reset(&mut self, asked: Epoch, offset: i64, now: Instant) -> bool {
         if self.last_reset.is_some_and(|last| last.offset == offset && last.epoch > asked) {
-            // A second seek would repeat the messages that have begun since the first.
+            // A second seek would redeliver the messages delivered since the first.
             return false;
         }
         self.seek(QueuePosition::Offset(offset));
@@ -351,7 +345,7 @@ impl QueueState {
         true
     }
 
-    /// A paused queue keeps its messages, and those of its pulls in flight.
+    /// A paused queue keeps its buffered messages, and still accepts responses to pulls in flight.
     pub(super) fn set_paused(&mut self, is_paused: bool) {
         if std::mem::replace(&mut self.is_paused, is_paused) != is_paused {
             self.signal(Signal::Changed);
@@ -361,7 +355,7 @@ impl QueueState {
 
 /// Processing.
 impl QueueState {
-    /// Begins the first entry that is ready, or with `batch` the first one that may join it.
+    /// Takes the first ready entry and issues its ticket. With `batch`, takes the first entry that may join that batch.
     pub(super) fn begin(
         &mut self,
         batch: Option<&mut BatchKeys>,
@@ -380,19 +374,18 @@ impl QueueState {
         Some((Ticket { queue: self.id, key, epoch: self.cursor.epoch(), offset, is_message }, content))
     }
 
-    /// Prepares the next entries of a batch that holds `keys`, each named once.
+    /// Prepares to extend a batch that holds `keys`, which must not contain duplicates.
     pub(crate) fn batch_keys(&self, keys: impl IntoIterator<Item = u64>) -> BatchKeys {
         self.backlog.batch_keys(keys)
     }
 
-    /// Since when the buffered messages have waited. `None` if the broker has more, which will follow at
-    /// once.
+    /// When the buffered messages started waiting, if the queue has caught up. `None` if the broker has more messages, which will arrive shortly.
     pub(crate) fn caught_up_since(&self) -> Option<Instant> {
         let (end, _) = self.activity.end?;
         if self.cursor.next_offset()? >= end { Some(self.activity.buffered_since) } else { None }
     }
 
-    /// Lets the offset pass an entry.
+    /// Finishes an entry, so that the committed offset can advance past it.
     pub(crate) fn finish(&mut self, ticket: Ticket) {
         // After a seek, the same offset may be unfinished again, and needs an outcome of its own.
         if self.counts(ticket) {
@@ -410,7 +403,7 @@ impl QueueState {
         self.end();
     }
 
-    /// Delivers a message again from `due` on, before all others of its key.
+    /// Returns a message for redelivery at `due`, ahead of all other messages with its key.
     pub(crate) fn repeat(&mut self, ticket: Ticket, message: BufferedMessage, due: Option<Instant>) {
         if self.counts(ticket) {
             self.tracker.repeat();
@@ -419,15 +412,16 @@ impl QueueState {
             self.backlog.put_back(BufferEntry::new(message, ticket.key), due);
             if due.is_some() {
                 self.signal(Signal::Delay);
+                // The puller's task runs the timer, and calls `end_delays`.
             }
         } else {
-            // The queue has been moved or released, so the message is no longer this consumer's to repeat.
+            // The queue was repositioned or released, so this consumer must not redeliver the message.
             self.backlog.release(ticket.key);
         }
         self.end();
     }
 
-    /// Ends a message that stays unfinished and is not delivered again.
+    /// Gives up a message that stays unfinished and will not be redelivered.
     pub(crate) fn abandon(&mut self, ticket: Ticket) {
         if self.counts(ticket) {
             self.tracker.abandon(ticket.offset);
@@ -442,42 +436,41 @@ impl QueueState {
         }
     }
 
-    /// Ends the delays that are over at `now`. Returns the end of the next one.
+    /// Makes messages ready whose retry delay has expired. Returns when the next delay expires.
     pub(crate) fn end_delays(&mut self, now: Instant) -> Option<Instant> {
         self.backlog.end_delays(now)
     }
 
-    /// Whether the queue has not been moved since the message began.
+    /// Whether the ticket's outcome still affects the offset: there was no seek since it was issued.
     fn counts(&self, ticket: Ticket) -> bool {
         ticket.epoch >= self.cursor.seek_epoch()
     }
 
-    /// Whether the queue has not been moved, paused or given up since the message began.
+    /// Whether the queue is not paused, and was not repositioned or given up since the ticket was issued.
     pub(crate) fn is_current(&self, ticket: Ticket) -> bool {
         ticket.epoch == self.cursor.epoch() && !self.is_paused
     }
 
-    /// Whether the message holds the offset to commit.
+    /// Whether this message is the one that holds back the offset to commit.
     pub(crate) fn is_first(&self, ticket: Ticket) -> bool {
         self.offset() == Some(ticket.offset)
     }
 
-    /// When a reset stops the handler of an earlier message. It gets some time, but not enough to block the
-    /// messages at the new offset.
+    /// When to cancel the handler of a message that was delivered before a reset. `None` without such a reset.
     pub(crate) fn stop_time(&self, ticket: Ticket) -> Option<Instant> {
         let reset = self.last_reset?;
         if reset.epoch > ticket.epoch { Some(reset.at + RESET_GRACE) } else { None }
     }
 }
 
-/// For operators.
+/// Status reporting.
 impl QueueState {
-    /// The messages from the first unfinished one on.
+    /// The number of messages from the first unfinished message to the end of the queue.
     pub(crate) fn lag(&self) -> Option<u64> {
         self.activity.lag(self.offset())
     }
 
-    /// The part of the lag that is certain even if the broker has not answered for long.
+    /// A lower bound on the lag, which holds even if the broker has not responded for a long time.
     pub(crate) fn known_backlog(&self) -> Option<u64> {
         self.activity.known_backlog(self.offset()?)
     }
@@ -491,23 +484,22 @@ impl QueueState {
         self.is_paused
     }
 
-    /// The offset of the first waiting message of the key for which most messages wait. An ordered queue is
-    /// one key.
+    /// The first offset in the longest wait queue of any key. In queue order, the whole queue is one key.
     pub(crate) fn first_of_busiest_key(&self) -> Option<i64> {
         self.backlog.first_of_busiest_key()
     }
 }
 
-/// Giving up.
+/// Hand-over.
 impl QueueState {
-    /// Moves on to `phase`, unless the queue is that far.
+    /// Advances to `phase`, unless the queue has already reached or passed it.
     pub(crate) fn advance(&mut self, phase: Phase) {
         if self.lifecycle.advance(phase) {
             self.stop_pulls();
             if phase >= Phase::Released {
                 self.backlog.clear();
             }
-            // A Java member reads the offset without waiting for the release.
+            // Commit immediately, because a Java member reads the offset without waiting for the release.
             self.signal(Signal::CommitNow);
         }
     }
@@ -519,13 +511,12 @@ impl QueueState {
         }
     }
 
-    /// Whether the next owner would repeat no message, or waiting does not help.
+    /// Whether the hand-over can proceed: the next owner would get no duplicates, or waiting cannot prevent them.
     pub(crate) fn is_drained(&self) -> bool {
         self.lifecycle.in_progress() == 0 && !self.may_close_gap()
     }
 
-    /// Whether the next owner would repeat finished messages, because the overtaken ones before them are
-    /// paused.
+    /// Whether the next owner would get duplicates because the pause keeps a gap from being filled.
     pub(crate) fn has_paused_gap(&self) -> bool {
         self.is_paused && self.has_gap()
     }
@@ -534,7 +525,7 @@ impl QueueState {
         self.offset().is_some_and(|first| first < self.tracker.finished_to())
     }
 
-    /// Whether messages were overtaken, and are buffered or in progress. Deferred ones are no longer pulled.
+    /// Whether there is a gap that can still be filled from messages that are buffered or in progress. Deferred messages cannot fill it, because a draining queue no longer pulls.
     fn may_close_gap(&self) -> bool {
         !self.is_paused && self.has_gap() && self.tracker.unfinished().first() == self.offset()
     }
@@ -548,12 +539,12 @@ impl QueueState {
         self.lifecycle.in_progress() > 0 || self.may_close_gap()
     }
 
-    /// Whether a message may begin, if a receiver asks for it.
+    /// Whether a message is ready for a receiver.
     pub(crate) fn has_ready(&self) -> bool {
         !self.is_paused && self.backlog.peek().is_some()
     }
 
-    /// What the next owner of the queue would get again.
+    /// Counts the messages that would be redelivered to the queue's next owner.
     pub(crate) fn leftovers(&self) -> Leftovers {
         let unfinished = self.tracker.unfinished();
         let finished_to = self.tracker.finished_to();
@@ -575,7 +566,7 @@ impl QueueState {
         self.lease.is_none_or(|lease| lease.is_valid(now))
     }
 
-    /// Has no effect once the lease has ended: another member may have had the queue meanwhile.
+    /// Renews the lease, unless it has expired: another member may have owned the queue in the meantime.
     pub(crate) fn renew(&mut self, lease: QueueLease, now: Instant) {
         if self.has_lease(now) {
             self.lease = Some(lease);
@@ -583,7 +574,7 @@ impl QueueState {
     }
 }
 
-/// The offset of an unreadable record that lies before the position.
+/// The placeholder offset for an unreadable record that precedes the pull offset.
 const NO_OFFSET: i64 = i64::MIN;
-/// How long the handler of a message may go on after a reset.
+/// How long a running handler may continue after a reset. It gets some time to finish, but must not block the messages at the new offset for long.
 const RESET_GRACE: Duration = Duration::from_secs(5);

@@ -1,8 +1,6 @@
 //! How the queues of a consumer divide its buffer.
 //!
-//! Each queue can always fill an equal part, so one that is stuck holds up no other. While the buffer is less
-//! than half full, the queues with a backlog may borrow more, so a single hot one among many idle ones gets
-//! full responses.
+//! Each queue can always fill an equal share, so a stuck queue does not block the others. While the buffer is less than half full, queues with a backlog may borrow more, so that one hot queue among many idle queues still gets full responses.
 
 use crate::consumer::flow::window::Size;
 
@@ -12,15 +10,15 @@ pub(super) struct Shares {
     queues: usize,
     /// The number of messages that each queue may buffer for its batches, even if that exceeds `limits`.
     min_messages: usize,
-    /// The equal part.
+    /// The share that every queue is guaranteed.
     pub(super) equal: Size,
-    /// What all queues have buffered.
+    /// The total buffered by all queues.
     buffered: Size,
-    /// The number of queues with further messages at their broker.
+    /// The number of queues that have a backlog at their broker.
     backlogs: usize,
 }
 
-/// What one queue takes of the buffer.
+/// One queue's use of the buffer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) buffered: Size,
@@ -43,7 +41,7 @@ impl Shares {
         self.min_messages >= two_batches(batch_size)
     }
 
-    /// Raises each queue's part to two batches, so that one is ready while the next is being pulled.
+    /// Raises each queue's share to two batches, so that one batch is ready while the next is being pulled.
     pub(super) fn grow_for(&mut self, batch_size: usize) {
         self.min_messages = self.min_messages.max(two_batches(batch_size));
         self.divide_among(self.queues);
@@ -54,19 +52,19 @@ impl Shares {
         self.min_messages * self.queues
     }
 
-    /// Records the change of one queue.
+    /// Records a change in one queue's usage.
     pub(super) fn record(&mut self, before: Usage, after: Usage) {
         self.buffered = self.buffered.add(after.buffered).sub(before.buffered);
         self.backlogs = self.backlogs + usize::from(after.has_backlog) - usize::from(before.has_backlog);
     }
 
-    /// How much a queue with this `usage` may have buffered now.
+    /// The current share of a queue with this `usage`, including what it may borrow.
     pub(super) fn of(&self, usage: Usage) -> Size {
         if !usage.has_backlog {
             return self.equal;
         }
         let others = self.buffered.sub(usage.buffered);
-        // One further part is left for the next queue that gets a backlog, since this one may get stuck.
+        // Leave one extra part for the next queue that develops a backlog, because this queue may get stuck.
         let part = |limit: usize, taken| (limit / 2).saturating_sub(taken) / (self.backlogs + 1);
         Size {
             messages: self.equal.messages.max(part(self.limits.messages, others.messages)),
@@ -79,8 +77,7 @@ fn two_batches(batch_size: usize) -> usize {
     batch_size.saturating_mul(2).min(MAX_GROWN_SHARE)
 }
 
-/// Batches raise the part of a queue to at most this many messages. An application that limits its batches
-/// only by time may ask for any size.
+/// The largest share, in messages, that batching can cause. The cap is needed because an application that limits its batches only by time may request any batch size.
 const MAX_GROWN_SHARE: usize = 2_048;
 
 #[cfg(test)]

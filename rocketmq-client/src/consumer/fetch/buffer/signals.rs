@@ -1,5 +1,4 @@
-//! How the buffer wakes the tasks of a queue. It only collects the signals; they are sent after its lock is
-//! released.
+//! Signals from the buffer to a queue's tasks. The buffer only collects them. The caller that changed the buffer sends them after releasing the lock.
 
 use std::sync::{
     Arc,
@@ -10,13 +9,13 @@ use tokio::sync::Notify;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
-    /// The epoch or the phase of the queue has changed, or it was resumed.
+    /// The queue's epoch, phase or pause state has changed.
     Changed,
-    /// The pull that waits for demand can be made.
+    /// There is capacity for the pull that the puller is waiting to send.
     Demand,
-    /// A failed message has got a delay.
+    /// A retry was scheduled, so the puller's task must update its timer.
     Delay,
-    /// The queue has begun or was moved, and its offset should be committed before the next interval.
+    /// The queue has started or was reset, and its offset should be committed before the next interval.
     CommitSoon,
     /// The queue is being given up, and its offset should be committed at once.
     CommitNow,
@@ -24,7 +23,7 @@ pub(crate) enum Signal {
     Drained,
 }
 
-/// What the tasks of one queue wait for.
+/// The notifications for one queue's tasks.
 #[derive(Debug, Default)]
 pub(crate) struct QueueSignals {
     pub(crate) changed: Arc<Notify>,
@@ -33,17 +32,16 @@ pub(crate) struct QueueSignals {
     pub(crate) broker: Arc<BrokerSignals>,
 }
 
-/// What the tasks for all queues of a broker wait for.
+/// The notifications and the commit lock that all of a consumer's queues at one broker share.
 #[derive(Debug, Default)]
 pub(crate) struct BrokerSignals {
     /// Wakes the commit loop.
     pub(crate) commit: Notify,
-    /// Set before `commit` is notified, which publishes it.
+    /// Requests an early commit. Relaxed ordering is enough, because the flag is set before `commit` is notified.
     pub(crate) commits_soon: AtomicBool,
-    /// Held during a commit, so that none replaces a later one. True once the offsets were repeated after the
-    /// close.
+    /// Held during a commit, so that an older commit cannot overwrite a newer one. The value is true once unchanged offsets have been recommitted after the close.
     pub(crate) commit_lock: tokio::sync::Mutex<bool>,
-    /// Wakes the task that releases queues, because one has drained or a commit has ended.
+    /// Wakes the task that releases queues, when a queue has drained or a commit has completed or failed.
     pub(crate) progress: Notify,
 }
 

@@ -1,7 +1,8 @@
 //! What a consumer knows about the offset that the broker has stored for a queue.
 //!
-//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset is
-//! expected, and whether the queue is watched.
+//! `fetch::commit` uses this state to decide whether a commit is due, and `fetch::resets` to detect offsets that someone else has stored. Both access it under the buffer's lock.
+//!
+//! A broker reports an offset reset to only one pull. While it may still hold an orphaned pull, whose response nobody reads, the queue is *watched*: its stored offset is read periodically and before commits.
 
 use std::time::Duration;
 
@@ -14,50 +15,46 @@ use crate::consumer::{
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredOffset {
-    /// The offset that the broker has. `None` if it is not known.
+    /// The offset that the broker currently stores, if known.
     confirmed: Option<i64>,
-    /// Whether the offset is committed again although it has not changed. An offset that was only read is
-    /// not: it may be that of another member, which has moved on since.
+    /// Whether the offset may be recommitted while unchanged. False for an offset that was only read: it may come from another member that has advanced since.
     is_repeated: bool,
-    /// Whether the next regular commit has the offset in any case.
+    /// Whether the next regular commit includes the offset even if it is unchanged.
     is_repeat_due: bool,
     in_flight: Option<SentCommit>,
     /// Whether the last commit has failed, or could not be made.
     pub(crate) has_failed: bool,
-    /// Until when a failed commit is retried. Set once a hand-over waits for nothing but that commit.
+    /// The deadline for retrying a failed commit. Set once a hand-over is waiting only for that commit.
     pub(crate) retry_until: Option<Instant>,
-    /// The last offset that the broker has named or confirmed.
+    /// The last offset that the broker reported or confirmed.
     last_known: Option<i64>,
-    /// An offset that the broker may have got since: that of a commit without a response, or of a reset.
+    /// An offset that the broker may have stored since `last_known`, from a commit that got no response or from a reset.
     unconfirmed: Option<i64>,
-    /// Until when the broker may hold a pull whose response nobody reads. `None` once the offset was read
-    /// after that time.
+    /// Until when the broker may hold an orphaned pull. Cleared by the first offset read after that time.
     watched_until: Option<Instant>,
-    /// The offset at which the queue has begun, and until when the broker may hold a pull of the previous
-    /// owner.
+    /// The queue's start offset, and until when the broker may hold a pull from the previous owner.
     start: Option<(i64, Instant)>,
     /// Whether a pull has failed, and no read of the offset has reached the broker since.
     pub(crate) is_unread: bool,
-    /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a
-    /// later offset.
+    /// Whether the start offset came from a replica and the master has not been queried yet. The master may have a higher offset.
     pub(crate) is_provisional: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct SentCommit {
     offset: i64,
-    /// Whether the queue has followed a reset since. The broker then has either offset.
+    /// Whether a reset was applied while this commit was in flight. The broker may then store either offset.
     is_overtaken: bool,
 }
 
 /// Commits.
 impl StoredOffset {
-    /// Records that the broker has named `offset`.
+    /// Records that the broker reported `offset`.
     pub(crate) fn read(&mut self, offset: i64) {
         self.confirmed = Some(offset);
         self.last_known = Some(offset);
         self.unconfirmed = None;
-        // Version 4 may name 0 without storing it, and refuses a reset until each queue has an offset.
+        // A 4.x broker may report 0 without having stored it, and refuses a reset until every queue has an offset.
         self.is_repeated |= offset == 0;
     }
 
@@ -65,8 +62,7 @@ impl StoredOffset {
         self.confirmed == Some(offset)
     }
 
-    /// Makes the offset part of the next regular commit, even if the broker has confirmed it. Returns false
-    /// if it is not to be repeated.
+    /// Includes the offset in the next regular commit, even if the broker has confirmed it. Returns false if the offset must not be recommitted.
     pub(crate) const fn repeat(&mut self) -> bool {
         self.is_repeat_due = self.is_repeated;
         self.is_repeated
@@ -80,13 +76,12 @@ impl StoredOffset {
         self.in_flight.is_some()
     }
 
-    /// Whether no further commit may begin, so that the hand-over can end. That takes a failure and not only
-    /// time: at a slow broker, the commit may still be waiting for earlier requests.
+    /// Whether to stop committing, so that the hand-over can complete. This requires a failure as well as an expired deadline: at a slow broker, the commit may still be queued behind earlier requests.
     pub(crate) fn has_given_up(&self) -> bool {
         self.has_failed && self.retry_until.is_some_and(|until| until <= Instant::now())
     }
 
-    /// Records a commit of `offset`. One of the next three methods ends it.
+    /// Records that a commit of `offset` is in flight. Must be followed by `confirm`, `reject` or `abandon`.
     pub(crate) fn send(&mut self, offset: i64) {
         self.in_flight = Some(SentCommit { offset, is_overtaken: false });
         self.confirmed = None;
@@ -104,28 +99,27 @@ impl StoredOffset {
         }
     }
 
-    /// Records that the commit has not reached the broker, or was not carried out.
+    /// Records that the commit did not reach the broker, or was not applied.
     pub(crate) const fn reject(&mut self) {
         self.in_flight = None;
     }
 
-    /// Records that the outcome of the commit will never be known. Does nothing if the commit has ended in
-    /// another way.
+    /// Records that the commit's outcome will never be known. Does nothing after `confirm` or `reject`, so `Commit::drop` calls it unconditionally.
     pub(crate) fn abandon(&mut self) {
         if let Some(commit) = self.in_flight.take() {
             self.unconfirmed = Some(commit.offset);
         }
     }
 
-    /// Makes the offset part of the next commit.
+    /// Forgets the confirmation, so that the next commit includes the offset.
     pub(crate) const fn forget(&mut self) {
         self.confirmed = None;
     }
 }
 
-/// The check for resets.
+/// Reset detection.
 impl StoredOffset {
-    /// Records where the queue begins at `now`.
+    /// Records the queue's start offset, and starts a watch because of the previous owner's pulls.
     pub(super) fn begin(&mut self, start: Start, now: Instant) {
         self.read(start.offset);
         if !start.is_stored {
@@ -133,36 +127,32 @@ impl StoredOffset {
         }
         self.is_provisional = start.is_provisional;
         self.watch(now);
-        // A master that is down holds no pull, and returns with an offset from before the commits at its
-        // replica. A start that was not stored has nothing to go back to: version 4 may name 0 for a queue
-        // without an offset.
+        // A stored offset below `start` is treated as a reset, which would be wrong in two cases. A master that is down holds no pulls, and comes back with an offset older than the commits at its replica. And if the start was not stored, a 4.x broker may report 0 for the queue.
         if start.is_stored && !start.is_provisional {
             self.start = Some((start.offset, now + MAX_PULL_HOLD));
         }
     }
 
-    /// The offset at which the queue has begun, if that was less than a hold time before `now`.
+    /// The queue's start offset, if it started less than [`MAX_PULL_HOLD`] before `now`.
     pub(crate) fn recent_start(&self, now: Instant) -> Option<i64> {
         let (offset, until) = self.start?;
         if now < until { Some(offset) } else { None }
     }
 
-    /// Records a move of the queue. Its own commits from `offset` on must not look like a reset.
+    /// Records a seek, so that the consumer's own commits from `offset` on do not look like a reset.
     pub(super) fn moved(&mut self, offset: i64) {
         if let Some((start, _)) = &mut self.start {
             *start = offset.min(*start);
         }
     }
 
-    /// Records that the application has chosen the position, which no offset from before that choice may
-    /// replace.
+    /// Records that the application chose the position. Offsets stored before that choice must not override it.
     pub(super) const fn chosen(&mut self) {
         self.start = None;
         self.is_provisional = false;
     }
 
-    /// Records that the queue has followed a reset to `offset`. The broker or the operator's tool may have
-    /// stored that too.
+    /// Records that a reset to `offset` was applied. The broker or the operator's tool may also have stored that offset.
     pub(super) const fn followed(&mut self, offset: i64) {
         self.confirmed = None;
         self.unconfirmed = Some(offset);
@@ -172,7 +162,7 @@ impl StoredOffset {
         }
     }
 
-    /// Records that the broker has had `offset`, and leaves open whether a commit is due.
+    /// Records that `offset` was seen at the broker, without changing whether a commit is due.
     pub(crate) const fn expect(&mut self, offset: i64) {
         self.last_known = Some(offset);
     }
@@ -181,18 +171,17 @@ impl StoredOffset {
         self.last_known == Some(offset) || self.unconfirmed == Some(offset)
     }
 
-    /// The last offset that the broker is known to have had, if it may have lost it since.
+    /// The last offset known to be stored, if the broker may have lost it since.
     pub(crate) const fn doubted(&self) -> Option<i64> {
         if self.confirmed.is_none() { self.last_known } else { None }
     }
 
-    /// Begins a watch, because the broker may hold a pull from before `now`.
+    /// Starts a watch, because the broker may hold an orphaned pull sent before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
         self.watched_until = Some(now + MAX_PULL_HOLD);
     }
 
-    /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may
-    /// have been replaced.
+    /// Records that a pull failed without a response. The broker may still hold the pull, or may have been replaced.
     pub(crate) fn lose_contact(&mut self, now: Instant) {
         self.forget();
         self.watch(now);
@@ -203,8 +192,7 @@ impl StoredOffset {
         self.watched_until.is_some()
     }
 
-    /// Records that the master's offset was `read_at` that time. The watch ends if no pull could be held any
-    /// more.
+    /// Records a read of the master's offset that started at `read_at`. Stops the watch if all orphaned pulls had expired by then.
     pub(crate) fn checked(&mut self, read_at: Instant) {
         self.is_provisional = false;
         self.watched_until.take_if(|until| *until <= read_at);
@@ -218,7 +206,7 @@ const MAX_PULL_HOLD: Duration = MAX_POLL_TIME.saturating_add(HOLD_INTERVAL);
 mod tests {
     use super::*;
 
-    /// The broker has named offset 3, and a commit of 5 is in flight.
+    /// The broker has reported offset 3, and a commit of 5 is in flight.
     fn committing() -> StoredOffset {
         let mut stored = StoredOffset::default();
         stored.read(3);

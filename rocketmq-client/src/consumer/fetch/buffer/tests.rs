@@ -1,4 +1,4 @@
-//! Which message begins, which offset is committed, and when.
+//! Tests of the delivery order, and of which offset is committed when.
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
@@ -18,7 +18,7 @@ struct OneQueue {
 type Begun = (Ticket, BufferedMessage);
 
 impl OneQueue {
-    /// Its pulls begin at `offset`.
+    /// Creates a queue that starts pulling at `offset`.
     fn new(offset: i64, is_stored: bool) -> Self {
         let mut buffer = Buffer::new(BufferRules {
             limits: Size { messages: 64, bytes: usize::MAX },
@@ -35,7 +35,7 @@ impl OneQueue {
         queue
     }
 
-    /// Its messages 10, 11 and 12 are in progress.
+    /// Creates a queue with messages 10, 11 and 12 in progress.
     fn with_three_begun() -> (Self, [Ticket; 3]) {
         let mut queue = Self::new(10, true);
         queue.add(10..13, |_| None);
@@ -74,7 +74,7 @@ impl OneQueue {
         self.update(|state| state.finish(ticket));
     }
 
-    /// The offset to commit, and that of the next pull.
+    /// The offset to commit and the next pull offset.
     fn offsets(&self) -> (i64, i64) {
         self.state().offset().zip(self.state().cursor.next_offset()).unwrap()
     }

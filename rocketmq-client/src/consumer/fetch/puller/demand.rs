@@ -1,4 +1,9 @@
-//! Waiting until a queue may be pulled, and what is done if one of its messages holds it up.
+//! Per-queue backpressure. The puller calls [`wait`] before each single pull or pipeline.
+//!
+//! Usually the wait is over as soon as receivers take some messages. But one slow or failing message can stall a queue in two ways, which this module handles while it waits:
+//!
+//! - [`Stall::Span`]: the queue was read `max_span` offsets past its first unfinished message. This is logged.
+//! - [`Stall::Share`]: the queue's share of the buffer is full of messages that cannot be delivered yet. If they wait for stuck ordering keys, they are *deferred*: dropped now and pulled again later, so that other keys can make progress.
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
@@ -12,14 +17,15 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Waits until `queue` has room for messages from `offset` on, and returns for how many. Cancel safe.
+/// Waits until `queue` has capacity for a pull from `offset`. Returns how many messages may be requested. Cancel safe.
 pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     let settings = &queue.fetcher.settings;
     let mut room = pin!(until_room(queue, offset));
     if settings.max_span.is_none() && !settings.has_keys() {
+        // Without a span limit or key order, there is no stall to handle.
         return room.await;
     }
-    // Most waits are short, and end before anything is looked at.
+    // Most waits are short, so stall detection starts only after one interval.
     if let Ok(messages) = timeout(STALL_CHECK_INTERVAL, &mut room).await {
         return messages;
     }
@@ -29,13 +35,13 @@ pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     }
 }
 
-/// The room can be gone again when its signal is seen: a failing message leaves the buffer for each attempt,
-/// and returns.
+/// Waits for capacity, and rechecks after each wake-up. The capacity can be gone again by then: a failing message leaves the buffer for each attempt, and then returns.
 async fn until_room(queue: &Queue, offset: i64) -> usize {
     loop {
         if let Some(messages) = queue.fetcher.update(|buffer| buffer.demand(queue.id, offset)) {
             return messages;
         }
+        // `demand` registered this pull, so the buffer update that frees capacity sends the signal. It uses `notify_one`, so a signal sent before this line is not lost.
         queue.signals.demand.notified().await;
     }
 }
@@ -70,6 +76,7 @@ async fn handle_stalls(queue: &Queue) -> Infallible {
     }
 }
 
+/// Logs a rate-limited warning that `max_span` has stalled the queue.
 fn report_span(queue: &Queue) {
     let Queue { fetcher, name, .. } = queue;
     let offset = queue.read(QueueState::offset).flatten();
@@ -80,6 +87,7 @@ fn report_span(queue: &Queue) {
     }
 }
 
+/// Drops the messages that wait for a key. The freed capacity wakes [`until_room`]. Later, the ack that frees a key rewinds the queue to the dropped messages (`QueueState::finish`).
 fn defer_keys(queue: &Queue) {
     let Some((messages, offset)) = queue.update(|state| (state.defer_waiting(), state.offset())) else {
         // The queue was removed.
@@ -95,7 +103,7 @@ fn defer_keys(queue: &Queue) {
     }
 }
 
+/// How often a waiting puller checks for a stall.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Keys count as stuck if no message of their queue has finished for this time. Keys that are only slow stay
-/// in the buffer, where a hand-over can finish them.
+/// Keys count as stuck once their queue has stalled this long without finishing a message. Messages of keys that are merely slow should stay buffered, where a hand-over can still finish them.
 const KEYS_STUCK_AFTER: Duration = Duration::from_secs(10);

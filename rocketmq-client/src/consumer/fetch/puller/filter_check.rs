@@ -1,5 +1,4 @@
-//! Making sure that a broker can read an SQL filter. In a pull, a broker silently ignores an invalid filter
-//! and returns every message.
+//! Verifies for the puller that a broker can parse an SQL filter. In a pull, a broker silently ignores an invalid filter and returns every message.
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
@@ -21,11 +20,11 @@ use crate::{
     },
 };
 
-/// What is known about the filter at the broker of a queue.
+/// What is known about the filter's validity at a queue's broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FilterState {
     Unchecked,
-    /// The peer does not check filters. The first message will show whether it is valid.
+    /// The peer does not validate filters. [`prove`] tests the filter once a pull returns messages.
     Unproven,
     Valid,
 }
@@ -58,7 +57,7 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
         }
         checked => checked?,
     }
-    // The proxy confirms every filter. Unlike a broker it also serves routes, which tells the two apart.
+    // The proxy accepts every filter. Unlike a broker it also serves routes, which tells the two apart.
     match operation::call(&client.transport, peer, &RouteRequest { topic }, Bytes::new(), options).await {
         Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(FilterState::Valid),
         Ok(_) | Err(OperationError::Answer { .. }) => Ok(FilterState::Unproven),
@@ -66,9 +65,9 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
     }
 }
 
-/// Repeats a pull from `offset` that has found messages, with a filter that matches none if it can be read.
+/// Resends a pull that returned messages, with the filter changed to match nothing. If messages still come back, the broker cannot parse the filter.
 pub(super) async fn prove(target: &PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
-    // The line break ends a comment.
+    // The line break terminates a trailing SQL comment in the filter.
     let nothing =
         MessageFilter::Sql(format!("FALSE AND ({}\n)", target.queue.topic().settings.filter.expression().1));
     match target.peek(offset, &nothing).await?.0 {

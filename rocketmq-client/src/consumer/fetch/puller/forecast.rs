@@ -1,5 +1,4 @@
-//! What the responses of a queue say about the next ones: how far each will reach, and how many to ask for at
-//! once.
+//! Predicts a queue's next responses from earlier ones, for pipelining: how many offsets each will cover, and how many pulls to keep in flight.
 
 use tokio::time::Instant;
 
@@ -14,7 +13,7 @@ pub(super) struct Forecast {
     pub(super) depth: Depth,
     /// `None` while the offsets of later pulls cannot be predicted.
     pub(super) stride: Option<Stride>,
-    /// The offsets that the last response has covered.
+    /// The number of offsets that the last response covered.
     last_reach: i64,
 }
 
@@ -22,12 +21,12 @@ pub(super) struct Forecast {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stride {
     pub(super) messages: usize,
-    /// More than `messages` if a filter skips some.
+    /// The number of offsets covered. Exceeds `messages` if a filter skips messages.
     pub(super) offsets: i64,
     pub(super) bytes: usize,
 }
 
-/// A pull that was made.
+/// The parameters of a pull that was sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     pub(super) offset: i64,
@@ -36,17 +35,17 @@ pub(super) struct Asked {
 }
 
 impl Forecast {
-    /// Records the round trip of a pull that has ended at `now`, when the queue has `buffered` messages.
+    /// Records the round trip of a pull that completed at `now`, with `buffered` messages in the queue's buffer.
     pub(super) fn arrived(&mut self, asked: Asked, buffered: usize, now: Instant) {
         self.depth.end(asked.flight, buffered, self.stride.map_or(MAX_BATCH, |stride| stride.messages), now);
     }
 
-    /// Learns from a response of `bytes` bytes that goes into the buffer.
+    /// Updates the stride from a response of `bytes` bytes that is about to be buffered.
     pub(super) fn learn(&mut self, asked: Asked, pulled: &Pulled, bytes: usize) {
         self.depth.add_response();
         let messages = pulled.entries.len();
         let offsets = pulled.next_offset.saturating_sub(asked.offset);
-        // Neither the end of the queue nor a small request shows the limits of the broker.
+        // A response cut short by the queue's end or by a small request does not reveal the broker's limits.
         let was_small = self.stride.is_some_and(|stride| asked.messages < stride.messages.min(messages + 1));
         if pulled.next_offset >= pulled.end || offsets <= 0 || was_small {
             return;
@@ -56,7 +55,7 @@ impl Forecast {
             let offsets = offsets.min(MAX_STRIDE as i64);
             Stride { messages: offsets as usize, offsets, bytes }
         } else if is_steady && messages < asked.messages {
-            // Few messages pass the filter, so each response ends at the broker's limit of a search.
+            // Few messages match the filter, so each response stops at the broker's scan limit.
             Stride { messages: asked.messages, offsets, bytes }
         } else {
             // The next response may cover fewer offsets. An overlap costs some bytes, but a gap costs a round
@@ -67,13 +66,12 @@ impl Forecast {
 }
 
 impl Stride {
-    /// The offsets that a pull of `messages` is expected to cover.
+    /// The number of offsets that a pull for `messages` messages is expected to cover.
     pub(super) fn offsets_of(self, messages: usize) -> i64 {
         (self.offsets.saturating_mul(messages.min(self.messages) as i64) / self.messages as i64).max(1)
     }
 
-    /// A larger request, which finds out whether the broker returns more now: messages may be in its memory
-    /// again, or its limits may be raised. What it adds overlaps the next response.
+    /// A larger request that tests whether the broker now returns more, because messages are in its memory again or its limits were raised. Any extra messages overlap the next response.
     pub(super) fn probe(self) -> Self {
         let max = if self.bytes <= MAX_PROBED_BYTES { MAX_STRIDE } else { MAX_BATCH };
         let is_filtered = self.offsets > self.messages as i64;
@@ -84,6 +82,7 @@ impl Stride {
     }
 }
 
+/// The most messages that a pipelined pull requests.
 const MAX_STRIDE: usize = 256;
-/// A longer response gains nothing from more messages.
+/// Responses larger than this gain nothing from more messages.
 const MAX_PROBED_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! When the puller of a queue makes its next request.
+//! Schedules a puller's next step, with backoff after failures and a guard against busy loops.
 
 use tokio::time::Instant;
 
@@ -7,15 +7,15 @@ use crate::{
     runtime::time::Backoff,
 };
 
-/// How a step of the puller has ended, which is the reason for the time of the next one.
+/// The outcome of a puller step, which determines when the next step runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(super) enum StepEnd {
     /// The next request differs from this one: in its kind, its offset or its server.
     Progress,
-    /// A pull has brought nothing, or a pipeline has no pull left.
+    /// A pull returned nothing, or a pipeline ran empty.
     Quiet,
-    /// A seek, a reset or a hand-over has ended the step, or the wait before it.
+    /// A seek, a reset or a hand-over cancelled the step, or the wait before it.
     Interrupted,
     /// The request has failed, or the broker has rejected its offset.
     Failed,
@@ -27,7 +27,7 @@ pub(super) enum StepEnd {
 pub(super) struct Pacer {
     due: Instant,
     backoff: Backoff,
-    /// When the current step has sent its pull. `None` before that, and once the step has made progress.
+    /// When the current step sent its pull. `None` before the pull, and after the step has made progress.
     pull_sent: Option<Instant>,
 }
 
@@ -41,11 +41,11 @@ impl Pacer {
         self.due
     }
 
-    /// Sets the time of the step after the one that has ended at `now`.
+    /// Schedules the next step, given the outcome of the step that completed at `now`.
     pub(super) fn schedule(&mut self, end: StepEnd, now: Instant) {
         self.due = match (end, self.pull_sent.take()) {
             (StepEnd::Progress, _) => now,
-            // A broker may respond at once that it has no message, and an application may seek in a loop.
+            // Avoid a busy loop: a broker may return empty responses immediately, and an application may seek repeatedly.
             (StepEnd::Quiet | StepEnd::Interrupted, Some(sent)) => sent + MIN_PAUSE,
             // No pull was wasted, but a seek must not shorten the pause after a failure.
             (StepEnd::Quiet | StepEnd::Interrupted, None) => self.due,
@@ -58,17 +58,17 @@ impl Pacer {
         self.pull_sent = Some(now);
     }
 
-    /// Records the progress of a step that goes on with further pulls.
+    /// Records progress in a step that continues with more pulls.
     pub(super) const fn record_progress(&mut self) {
         self.pull_sent = None;
     }
 
-    /// Records that the broker serves the queue. The next failure has the shortest pause.
+    /// Records that the broker is serving the queue, which resets the backoff.
     pub(super) const fn record_success(&mut self) {
         self.backoff.reset();
     }
 
-    /// Whether so many steps have failed in a row that their pause no longer grows.
+    /// Whether consecutive failures have raised the backoff to its maximum.
     pub(super) fn has_lasting_failure(&self) -> bool {
         self.backoff.is_at_max()
     }

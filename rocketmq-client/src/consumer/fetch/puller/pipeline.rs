@@ -1,8 +1,8 @@
-//! Several pulls of one queue in flight, at predicted offsets.
+//! Pipelined pulls: several requests in flight for one queue, at predicted offsets.
 //!
-//! A broker serves pulls in any order, and a response may end before or after the next pull begins. The
-//! pipeline returns the responses in the order of their offsets, and pulls what is missing between two of
-//! them. The buffer drops messages that it already has.
+//! The puller drives a pipeline in its own task while the queue has a backlog. A broker responds in any order, and a response may stop short of the next pull's offset or overlap it. The pipeline returns responses in offset order, and sends extra pulls to fill gaps. The buffer drops duplicates.
+//!
+//! Each pull holds a [`Credit`], which reserves buffer capacity until it is dropped.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -24,16 +24,14 @@ use crate::{
     protocol::consume::pull::{PullResponse, PullResult, PullStatus},
 };
 
-/// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still
-/// followed.
+/// The pulls for one queue's backlog. Dropping the pipeline cancels them. If a late response reports an offset reset, a task spawned by `resets::pull` still applies it.
 pub(super) struct Pipeline<'a> {
     target: &'a PullTarget<'a>,
-    /// Each returns its offset.
+    /// Each future returns its pull's offset with the result.
     in_flight: FuturesUnordered<BoxFuture<'a, (i64, PullResult)>>,
-    /// The pulls in flight and those whose responses wait for earlier ones, by offset.
+    /// The pulls that are in flight or whose responses wait for an earlier response, by offset.
     pulls: BTreeMap<i64, Pull<'a>>,
-    /// From where the next pull would begin to the known end of the queue. The broker would reject a later
-    /// offset.
+    /// The offsets from the next pull to the known end of the queue. The broker would reject a higher offset.
     unrequested: Range<i64>,
     sent: u32,
 }
@@ -44,7 +42,7 @@ struct Pull<'a> {
     arrived: Option<(Bytes, PullResponse, Duration)>,
 }
 
-/// The next response in the order of offsets.
+/// The next response in offset order.
 pub(super) struct InOrder<'a> {
     pub(super) pulled: Pulled,
     pub(super) response: PullResponse,
@@ -54,7 +52,7 @@ pub(super) struct InOrder<'a> {
 }
 
 impl<'a> Pipeline<'a> {
-    /// Begins with a pull at the start of `backlog`, for which there is `credit`.
+    /// Starts a pipeline with one pull at the start of `backlog`, using `credit`.
     pub(super) fn new(
         target: &'a PullTarget<'a>,
         backlog: Range<i64>,
@@ -69,8 +67,7 @@ impl<'a> Pipeline<'a> {
         pipeline
     }
 
-    /// Keeps pulls in flight, and waits for the response that continues the queue. `None` if there is no pull
-    /// left, or the responses cannot be used. A single pull then finds out why.
+    /// Keeps pulls in flight, and waits for the next response in offset order. Returns `None` if no pull is left or the responses are unusable. The puller then continues with a single pull, which handles the cause.
     pub(super) async fn next(
         &mut self,
         forecast: &mut Forecast,
@@ -83,6 +80,7 @@ impl<'a> Pipeline<'a> {
             self.add_pulls(offset, forecast);
             let Some(first) = self.pulls.first_entry() else { return Ok(None) };
             if first.get().arrived.is_none() {
+                // Store whichever response arrives next, then check again.
                 let Some((from, result)) = self.in_flight.next().await else { return Ok(None) };
                 if !self.keep(from, result?, forecast) {
                     forecast.stride = None;
@@ -110,13 +108,13 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Where the queue continues. `None` once it has been moved or given up.
+    /// The queue's next pull offset. `None` once the queue was repositioned or given up.
     fn position(&self) -> Option<i64> {
         let PullTarget { queue, epoch, .. } = self.target;
         queue.read(|state| state.cursor.next_offset_in(*epoch))?
     }
 
-    /// Pulls from `offset` on, if the first pull begins later. Returns false if there is no room for that.
+    /// Sends a pull at `offset` if the first pending pull starts later. Returns false if there is a gap, but no capacity or no size estimate to fill it.
     fn fill_gap(&mut self, offset: i64, forecast: &Forecast) -> bool {
         let next = match self.pulls.first_key_value() {
             Some((&next, _)) if next > offset => next,
@@ -131,7 +129,7 @@ impl<'a> Pipeline<'a> {
         true
     }
 
-    /// Makes further pulls, up to the depth and as long as the application keeps up.
+    /// Sends more pulls, up to the pipeline depth and as long as the application keeps up.
     fn add_pulls(&mut self, offset: i64, forecast: &Forecast) {
         let queue = self.target.queue;
         let fetcher = &self.target.queue.fetcher;
@@ -176,8 +174,7 @@ impl<'a> Pipeline<'a> {
         self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
     }
 
-    /// Keeps the response to the pull at `from` until its turn. Returns false if it is no part of a backlog,
-    /// or too long to wait.
+    /// Stores the response to the pull at `from` until its turn. Returns false if the response does not advance through the backlog, or is too large to keep.
     fn keep(
         &mut self,
         from: i64,
@@ -193,6 +190,7 @@ impl<'a> Pipeline<'a> {
         let is_first = self.pulls.first_key_value().is_some_and(|(first, _)| *first == from);
         let Some(pull) = self.pulls.get_mut(&from) else { return false };
         let now = Instant::now();
+        // The first response goes straight to the buffer, so it may exceed the byte limit.
         if !pull.credit.resize(body.len()) && !is_first {
             return false;
         }
@@ -203,7 +201,7 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-/// One pull in this many asks for more than the last response had.
+/// One pull in this many requests more messages than the last response contained.
 const PULLS_PER_PROBE: u32 = 16;
 
 #[cfg(test)]

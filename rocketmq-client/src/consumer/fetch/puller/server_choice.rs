@@ -1,7 +1,6 @@
-//! Whether a queue is read from its master or from a replica.
+//! Chooses whether the puller reads from the master or from a replica.
 //!
-//! Each response suggests a server for the next pull. The master suggests a replica for all old messages,
-//! whichever of them the replica has. So after a replica has failed, suggestions are ignored for some time.
+//! Each response suggests a server for the next pull. The master suggests a replica for old messages even if the replica does not have them. After a replica fails, suggestions are therefore ignored for a while.
 
 use std::time::Duration;
 
@@ -13,14 +12,14 @@ use crate::protocol::route::BrokerData;
 pub(super) enum ServerChoice {
     /// The server with this broker id, which may be the master.
     Suggested(i64),
-    /// The master, whatever it suggests for a pull that is sent before this time.
+    /// The master. Suggestions are ignored for pulls sent before this time.
     MasterUntil(Instant),
 }
 
 impl ServerChoice {
     pub(super) const MASTER: Self = Self::Suggested(BrokerData::MASTER);
 
-    /// The choice after a replica has failed at `now`, or has lacked the messages.
+    /// The choice after a replica failed or lacked the messages at `now`.
     pub(super) fn avoiding_replicas(now: Instant) -> Self {
         Self::MasterUntil(now + REPLICA_PAUSE)
     }
@@ -33,7 +32,7 @@ impl ServerChoice {
         }
     }
 
-    /// Takes the suggestion in the response of a server that was chosen at `chosen`.
+    /// Applies the suggestion from a server that was selected at the time `chosen`.
     pub(super) fn suggest(&mut self, id: i64, chosen: Instant) {
         match *self {
             Self::MasterUntil(end) if chosen < end => {}
@@ -42,7 +41,7 @@ impl ServerChoice {
     }
 }
 
-/// One wasted request in this time costs hardly any rate.
+/// How long replicas are avoided after a failure. One wasted request per period barely affects throughput.
 const REPLICA_PAUSE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,21 +1,20 @@
-//! What a running queue makes of the offset that its broker has stored.
+//! Decides how an assigned queue reacts to the offset that its broker has stored.
 //!
-//! A stored offset has no author: it can be a reset, a late commit, or what a restarted broker had saved. So the queue follows it in only two
-//! cases, and warns in the others.
+//! The broker does not record who stored an offset. It could come from a reset, from a late commit, or from a restarted broker's saved state. The queue therefore adopts it in only two cases, and warns in the others.
 
 /// A stored offset, and what the queue knew when it read that offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     pub(super) stored: i64,
-    /// Whether it is the queue's last commit, or the offset that the queue has seen there before.
+    /// Whether `stored` is this consumer's last commit, or an offset that it has already seen at the broker.
     pub(super) is_expected: bool,
     /// The offset that the queue would commit.
     pub(super) position: i64,
-    /// Whether a move to it would repeat a message.
+    /// Whether seeking to `stored` would redeliver a message.
     pub(super) is_passed: bool,
-    /// The offset at which the queue has begun, as long as the broker may hold a pull of the previous owner.
+    /// The queue's start offset, while the broker may still hold a pull from the previous owner.
     pub(super) recent_start: Option<i64>,
-    /// Whether the queue has begun at a replica, and this is the first answer of the master.
+    /// Whether the start offset came from a replica, and this is the master's first response.
     pub(super) is_first_at_master: bool,
 }
 
@@ -23,13 +22,13 @@ pub(super) struct Evidence {
 pub(super) enum Verdict {
     /// There is nothing to do.
     Agreed,
-    /// The queue goes back to the stored offset.
+    /// Rewind to the stored offset.
     Rewind,
-    /// The queue goes forward to the offset at which it would have begun with its master.
+    /// Skip forward to the master's offset, where the queue would have started had the master been up.
     CatchUp,
-    /// The queue warns of an earlier offset, and goes on.
+    /// Warn about the lower stored offset, and continue.
     IgnoreEarlier,
-    /// The queue warns of a later offset, and goes on.
+    /// Warn about the higher stored offset, and continue.
     IgnoreLater,
 }
 
@@ -38,7 +37,7 @@ pub(super) fn decide(evidence: Evidence) -> Verdict {
     if is_expected || stored == position {
         Verdict::Agreed
     } else if recent_start.is_some_and(|start| stored < start) {
-        // The pull of the previous owner may have used up a reset. If this is a late commit instead, messages are only repeated.
+        // The broker may have reported a reset to the previous owner's pull. If this is a late commit instead, rewinding only causes duplicates.
         Verdict::Rewind
     } else if is_passed {
         Verdict::IgnoreEarlier
@@ -46,7 +45,7 @@ pub(super) fn decide(evidence: Evidence) -> Verdict {
         // The replica had an outdated copy of the group's offset.
         Verdict::CatchUp
     } else {
-        // Nothing proves that anyone has processed the messages before it.
+        // Nothing proves that the messages before the stored offset were processed.
         Verdict::IgnoreLater
     }
 }

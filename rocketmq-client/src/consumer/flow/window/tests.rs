@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::*;
 
-/// A number of messages.
+/// A buffer that only counts its messages.
 impl Buffered for usize {
     fn size(&self) -> Size {
         Size { messages: *self, bytes: *self }

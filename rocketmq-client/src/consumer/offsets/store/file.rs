@@ -1,4 +1,6 @@
-//! The offsets of a broadcasting member. docs/reference/groups.md describes the format.
+//! The local offsets file of a broadcasting consumer. docs/reference/groups.md describes the format.
+//!
+//! The commit loops of all brokers store offsets concurrently. Each updates the in-memory map, and then waits for a write of the whole file on a blocking thread.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,17 +28,17 @@ use crate::{
     },
 };
 
-/// A file that is only ever replaced as a whole, and that one member uses at a time.
+/// An offsets file. It is always replaced atomically, and only one consumer uses it at a time.
 #[derive(Debug)]
 pub(crate) struct OffsetFile {
     pub(super) path: PathBuf,
     group: String,
     offsets: Mutex<BTreeMap<MessageQueue, i64>>,
-    /// Counts the changes of `offsets`, after each is made.
+    /// Incremented after each change to `offsets`.
     revision: AtomicU64,
-    /// The revision on the disk. Stores wait here for their turn.
+    /// The revision that is on disk. The lock serializes calls to `store`.
     written: tokio::sync::Mutex<u64>,
-    /// The locked file beside it, until the close. Held during a write.
+    /// The `.lock` file that excludes other consumers. `None` after the close. The mutex is held during a write, so the close waits for it.
     lock: Mutex<Option<File>>,
 }
 
@@ -45,7 +47,7 @@ struct Content {
     version: u64,
     group: String,
     offsets: Vec<Entry>,
-    /// Of `offsets` as compact JSON. An operator who edits them removes it.
+    /// The checksum of `offsets` as compact JSON. An operator who edits the offsets removes this field.
     crc32: Option<u32>,
 }
 
@@ -58,7 +60,7 @@ struct Entry {
 }
 
 impl OffsetFile {
-    /// Reads the file of `group`, and writes it to see that this is possible. Blocks.
+    /// Reads the offsets file for `group`, and rewrites it to verify that it is writable. Blocks the thread.
     pub(crate) fn open(path: &Path, group: String) -> Result<Self, BuildError> {
         Self::try_open(path, group).map_err(|error| BuildError::OffsetFile {
             path: path.into(),
@@ -104,12 +106,13 @@ impl OffsetFile {
             .collect()
     }
 
-    /// Returns when the offsets are on the disk. Calls that wait at the same time share one write.
+    /// Stores `offsets`, and returns once they are on disk. Concurrent calls share one write.
     pub(super) async fn store(self: Arc<Self>, offsets: Vec<(MessageQueue, i64)>) -> io::Result<()> {
-        // A start can be negative until the broker corrects it, and the file must stay readable.
+        // A start offset can be negative until the broker corrects it, but `decode` rejects negative offsets.
         locked(&self.offsets).extend(offsets.into_iter().map(|(queue, offset)| (queue, offset.max(0))));
         let own = self.revision.fetch_add(1, SeqCst) + 1;
         let mut written = self.written.lock().await;
+        // Another call may have written this revision while this call waited for the lock.
         if *written < own {
             let (latest, file) = (self.revision.load(SeqCst), Arc::clone(&self));
             spawn_blocking(&Handle::current(), move || file.write()).await??;
@@ -118,10 +121,10 @@ impl OffsetFile {
         Ok(())
     }
 
-    /// Leaves the file to another member.
+    /// Unlocks the file, so that another consumer can use it.
     pub(crate) fn close(&self) {
         if let Some(lock) = locked(&self.lock).take() {
-            // A child process that is being started shares the descriptor.
+            // Closing the descriptor is not enough, because a child process that is being spawned shares it.
             drop(FileExt::unlock(&lock));
         }
     }
@@ -151,7 +154,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// The absolute path of the file itself: a link stays a link, and the working directory may change.
+/// Resolves `path` to the absolute path of the real file, so that writes do not replace a symbolic link or depend on the working directory.
 fn resolve(path: &Path) -> Result<PathBuf, Box<dyn Error>> {
     match fs::canonicalize(path) {
         Ok(target) if target.is_file() => Ok(target),

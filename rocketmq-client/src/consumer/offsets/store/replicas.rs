@@ -1,7 +1,8 @@
-//! Copying offsets to replicas.
+//! Copies committed offsets to replicas.
 //!
-//! A replica fetches the offsets of its master only now and then. Without copies, a consumer that starts while the master is down would
-//! repeat messages, and a group could look new after an election.
+//! A replica syncs offsets from its master only occasionally. Without copies, a consumer that starts while the master is down would get duplicates, and a group could look new after an election.
+//!
+//! The offset store calls [`ReplicaCopies::add`] with each commit. One background task sends copies, while the next waits for it and then takes all offsets that have accumulated.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -33,7 +34,7 @@ use crate::{
     runtime::{futures::join_all, sync::Mutex, tasks::BackgroundTasks},
 };
 
-/// The copies of one group. They are made in the background, and a failure delays no commit.
+/// Copies one group's offsets in the background, so that a failing replica never delays a commit.
 #[derive(Debug)]
 pub(super) struct ReplicaCopies {
     transport: Transport,
@@ -43,9 +44,9 @@ pub(super) struct ReplicaCopies {
     address_check: OptionalAddressCheck,
     /// The latest offsets that no task has taken yet, by replica.
     pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
-    /// What the replicas have confirmed. Held while copies are sent, so that none overtakes a later one.
+    /// The offsets that replicas have confirmed. Locked while copies are sent, so that an older copy cannot overwrite a newer one.
     copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
-    /// Whether a replica has told its end only to a pull. Later copies then pull at once.
+    /// Whether a replica reported its end offset only in response to a pull. Later copies then skip the offset query.
     pulls_for_ends: AtomicBool,
     running: TaskTracker,
 }
@@ -65,9 +66,10 @@ impl ReplicaCopies {
         }
     }
 
-    /// Copies each offset to all replicas of its queue, or only to the one that comes with it.
+    /// Schedules a copy of each offset to the given replica, or to all of the queue's replicas for `None`.
     pub(super) fn add(self: &Arc<Self>, offsets: impl Iterator<Item = (MessageQueue, i64, Option<Peer>)>) {
         let mut pending = self.pending.lock();
+        // If offsets are already pending, a task is waiting to take them, unless its runtime has dropped it.
         let has_task = !pending.is_empty() && !self.running.is_empty();
         for (queue, offset, only) in offsets {
             let replicas = self.routes.replicas(queue.topic(), queue.broker()).into_iter();
@@ -98,7 +100,7 @@ impl ReplicaCopies {
         copied.extend(confirmed.into_iter().flatten());
     }
 
-    /// Stops at the first failure of the connection, since the next commit brings the offsets again.
+    /// Copies `offsets` to one replica, and returns those that were confirmed. Stops at the first transport error, because a later commit schedules the offsets again.
     async fn copy_all(
         &self,
         replica: Peer,
@@ -106,7 +108,7 @@ impl ReplicaCopies {
     ) -> Vec<((Peer, MessageQueue), i64)> {
         let mut confirmed = Vec::new();
         let offsets = Vec::from_iter(offsets);
-        // The first copy of each topic goes alone: a broker can lose one of a group's first two commits if it gets them together.
+        // Send each topic's first copy alone: a broker can lose one of a group's first two commits if they arrive concurrently.
         let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic() == other.topic());
         let rounds =
             Vec::from_iter(topics.flat_map(|all| [&all[..1]].into_iter().chain(all[1..].chunks(MAX_COPIES))));
@@ -114,13 +116,14 @@ impl ReplicaCopies {
             if let (Some(check), [(queue, _), ..]) = (&self.address_check, round)
                 && !matches!(check.allows(queue, &replica).await, Ok(true))
             {
+                // Another broker may have taken over the replica's address.
                 return confirmed;
             }
             let copies = round.iter().map(|(queue, offset)| self.copy_with_group(&replica, queue, *offset));
             for ((queue, _), copied) in round.iter().zip(join_all(copies).await) {
                 match copied {
                     Ok(offset) => confirmed.push(((replica.clone(), queue.clone()), offset)),
-                    // The replica may be down. Its master does not depend on it, so that is no reason for a warning.
+                    // The replica may be down. The master does not depend on it, so this is not worth a warning.
                     Err(error @ OperationError::Transport(_)) => {
                         tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
                         return confirmed;
@@ -137,7 +140,7 @@ impl ReplicaCopies {
         confirmed
     }
 
-    /// Makes a [copy](Self::copy), and has the replica create the group if it lacks it.
+    /// Like [`copy`](Self::copy), but makes the replica create the group if necessary.
     async fn copy_with_group(
         &self,
         replica: &Peer,
@@ -152,7 +155,7 @@ impl ReplicaCopies {
         self.copy(replica, queue, offset).await
     }
 
-    /// Returns the offset that was stored. It is not past the replica's end: as a master, it would give those offsets to new messages.
+    /// Copies one offset, and returns the value stored. It is capped at the replica's end offset, because after an election the replica would assign the higher offsets to new messages.
     async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
         let namespace = self.routes.namespace();
         let (group, topic) = (namespace.qualify(&self.group), namespace.qualify(queue.topic()));
@@ -182,8 +185,7 @@ impl ReplicaCopies {
         Ok(offset)
     }
 
-    /// The end of the queue at a replica. The request for it needs the right `GET`. A pull names the end, too, but a replica serves pulls
-    /// only with `slaveReadEnable`.
+    /// Queries the queue's end offset at a replica. The offset query needs the `GET` permission. A pull also reports the end, but a replica serves pulls only with `slaveReadEnable`.
     async fn end(&self, at: &QueueOffsets<'_>, group: &str, offset: i64) -> Result<i64, OperationError> {
         if !self.pulls_for_ends.load(Relaxed)
             && let Ok(end) = at.offset::<MaxOffset<'_>>(&at.header()).await
@@ -204,8 +206,7 @@ pub(super) const fn is_unknown_group(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { code: code::SUBSCRIPTION_GROUP_NOT_EXIST, .. })
 }
 
-/// Makes the server of `queue` at `peer` create `group`, if it creates groups by itself. A commit does not. A pull of a queue that cannot exist
-/// does, and has no other effect.
+/// Makes the server at `peer` create `group`, if it creates groups automatically. A commit does not trigger that. A pull for a nonexistent queue does, and has no other effect.
 pub(super) async fn create_group(
     transport: &Transport,
     routes: &Routes,
@@ -218,7 +219,7 @@ pub(super) async fn create_group(
     drop(operation::call(transport, peer, &pull, Bytes::new(), until_silence()).await);
 }
 
-/// A filter with which a pull returns no message.
+/// A tag filter that matches no message.
 const UNUSED_TAG: &str = "__END_OF_QUEUE";
 /// How many queues are copied to a replica at the same time.
 const MAX_COPIES: usize = 8;

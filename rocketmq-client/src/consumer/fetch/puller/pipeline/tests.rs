@@ -26,14 +26,14 @@ use crate::{
 
 /// Each pull is expected to return ten messages.
 const STRIDE: Stride = Stride { messages: 10, offsets: 10, bytes: 1_500 };
-/// The buffer has room for about 90 records.
+/// The buffer's capacity, about 90 records.
 const MAX_BYTES: usize = 10_000;
 const QUEUE_END: i64 = 1_000;
 
 /// A broker with one queue.
 #[derive(Clone, Debug, Default)]
 struct Broker {
-    /// The offsets in each response, in the order in which the responses are sent. A pull gets the one that begins at its offset.
+    /// The offset range of each response, in sending order. A pull gets the response that starts at its offset.
     responses: Vec<Range<i64>>,
     /// The offset of a record that cannot be read.
     unreadable: Option<i64>,
@@ -120,7 +120,7 @@ fn queue_at(broker: &Broker) -> Queue {
         .assign(MessageQueue::new("orders", "a", 0), 0)
 }
 
-/// Runs a pipeline with pulls at `offsets` until it ends, and puts its responses into the buffer. Returns where each begins and ends.
+/// Runs a pipeline with pulls at `offsets` to completion, and buffers its responses. Returns each response's start and end offset.
 async fn returned(broker: &Broker, offsets: &[i64]) -> Vec<(i64, i64)> {
     let queue = queue_at(broker);
     let epoch = queue.read(|state| state.cursor.epoch()).expect("an assigned queue");
