@@ -60,7 +60,9 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
                     Ok(Ok(output)) => return output,
                     Ok(Err(reason)) => break reason,
                     // The call is slow, but keeps running.
-                    Err(_) => report(format!("it has not returned for {} s", began.elapsed().as_secs())),
+                    Err(_) => {
+                        report(format!("the callback has not returned after {} s", began.elapsed().as_secs()))
+                    }
                 }
             };
             report(reason);
@@ -72,8 +74,8 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
         let call = AssertUnwindSafe(async { (self.function)(argument).await });
         match timeout(limit, call.catch_unwind()).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err("it has panicked".into()),
-            Err(_) => Err(format!("it was stopped after the process_timeout of {limit:?}")),
+            Ok(Err(_)) => Err("the callback panicked".into()),
+            Err(_) => Err(format!("the callback exceeded the process_timeout of {limit:?}")),
         }
     }
 }

@@ -200,7 +200,7 @@ impl PullConsumerBuilder {
             queues.as_ref().is_none_or(|queues| !queues.is_empty()),
             "must have at least one queue",
         )?;
-        check("queues", queues.as_ref().is_none_or(are_of_topic), "must be of the topic of the consumer")?;
+        check("queues", queues.as_ref().is_none_or(are_of_topic), "must belong to the consumer's topic")?;
         check("commit_interval", !commit_interval.is_zero(), "must be longer than zero")
     }
 }

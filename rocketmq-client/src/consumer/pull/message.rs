@@ -14,7 +14,7 @@ use crate::{
 /// A message returned by [`PullConsumer::receive`](crate::PullConsumer::receive).
 ///
 /// If the message is dropped without an ack, it holds back its queue's committed offset until a seek or a restart, and the consumer logs a warning once a minute. An [ordered](crate::PullConsumerBuilder::ordered) consumer instead redelivers it after 1 s, with the same attempt number.
-#[must_use = "the offset of a queue does not pass a message that is not acked"]
+#[must_use = "the committed offset cannot advance past a message that is not acked"]
 pub struct PulledMessage(pub(super) Fetched);
 
 /// A message that was received but not acked. See [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).

@@ -74,7 +74,7 @@ impl OffsetFile {
         let lock =
             File::create(with_suffix(&path, ".lock")).map_err(context("its .lock file cannot be created"))?;
         match FileExt::try_lock(&lock) {
-            Err(TryLockError::WouldBlock) => return Err("another consumer uses it".into()),
+            Err(TryLockError::WouldBlock) => return Err("another consumer is using it".into()),
             locked => locked?,
         }
         let offsets = match File::open(&path) {
@@ -158,7 +158,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 fn resolve(path: &Path) -> Result<PathBuf, Box<dyn Error>> {
     match fs::canonicalize(path) {
         Ok(target) if target.is_file() => Ok(target),
-        Ok(_) => Err("it is no regular file".into()),
+        Ok(_) => Err("it is not a regular file".into()),
         // The offsets may be on a volume that is not mounted.
         Err(error) if path.is_symlink() => Err(format!("it is a link to a missing file: {error}").into()),
         Err(_) => Ok(std::path::absolute(path)?),
@@ -208,14 +208,14 @@ fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, B
     }
     if content.crc32.is_some() && content.crc32 != Some(checksum(&content.offsets)?) {
         return Err(
-            "it is damaged: its crc32 does not match; after an intended change, remove that member".into()
+            "it is damaged: its crc32 does not match; if you edited the file, remove the crc32 field".into(),
         );
     }
     let mut offsets = BTreeMap::new();
     for Entry { topic, broker, queue, offset } in content.offsets {
         let queue = MessageQueue::new(topic, broker, queue);
         if offset < 0 || offsets.insert(queue.clone(), offset).is_some() {
-            return Err(format!("it is damaged: {queue} has a negative offset, or two").into());
+            return Err(format!("it is damaged: {queue} has a negative offset or two entries").into());
         }
     }
     Ok(offsets)
