@@ -1,8 +1,6 @@
 //! Sending messages.
 //!
-//! A [`Producer`] sends each message under one timeout, for the route lookup, all attempts and the pauses between them. A send returns a
-//! [`SendReceipt`], or a [`SendError`] with its [stage](SendError::stage), the [time in each stage](SendError::stage_clock), and
-//! [whether a broker may have the message](SendError::certainty).
+//! A [`Producer`] sends each message under one timeout, which covers the route lookup, all attempts and the backoff between them. A send returns a [`SendReceipt`] or a [`SendError`]. The error reports the [stage](SendError::stage) that the send reached, the [time spent in each stage](SendError::stage_clock), and [whether a broker may have stored the message](SendError::certainty).
 //!
 //! ```no_run
 //! use rocketmq_client::{Message, Producer, transport::Certainty};
@@ -16,12 +14,12 @@
 //! # }
 //! ```
 //!
-//! | for | use |
-//! |---|---|
-//! | many messages, without a wait for each | [`Producer::submit`], [`AutoBatch`], [`Producer::send_batches`] |
-//! | a message that depends on a database | [`Producer::begin_transaction`] |
-//! | a reply from a consumer | [`Producer::request`] |
-//! | an unknown outcome | [`SendError::late_outcome`], [`Producer::resolve_unknown`] |
+//! Besides [`Producer::send`], use:
+//!
+//! - [`Producer::submit`], [`AutoBatch`] or [`Producer::send_batches`] to send many messages in batches;
+//! - [`Producer::begin_transaction`] to tie a message to a database transaction;
+//! - [`Producer::request`] to wait for a consumer's reply;
+//! - [`SendError::late_outcome`] or [`Producer::resolve_unknown`] to resolve an unknown outcome.
 
 mod batch;
 mod builder;
@@ -87,7 +85,7 @@ pub enum StartError {
     /// The route of a configured topic was not found.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// The producer's `timeout` ended before the route of `topic` was found.
+    /// The producer's `timeout` expired before the route of `topic` was found.
     #[error("deadline expired while the route of {} was looked up", Excerpt::name(topic))]
     DeadlineExpired {
         /// The topic.
@@ -99,7 +97,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Always [`Stage::Route`]. Each request to a name server has a stage of its own.
+    /// Always [`Stage::Route`]. The individual name server requests report their own stages.
     #[must_use]
     pub fn stage(&self) -> Stage {
         Stage::Route
@@ -123,39 +121,33 @@ impl StartError {
 }
 
 impl ProducerBuilder {
-    /// Checks the settings and creates the producer. No request is sent and no task started yet.
+    /// Validates the settings and creates the producer. This sends no request and spawns no task.
     ///
     /// # Errors
     ///
-    /// The first invalid setting.
+    /// Returns a [`BuildError`] for the first invalid setting.
     pub fn build(self) -> Result<Producer, BuildError> {
         Ok(Producer(Arc::new(self.build_state()?)))
     }
 }
 
 impl Producer {
-    /// Returns the settings of a producer of `group`, with a client of its own.
-    /// [`Client::producer`](crate::Client::producer) creates a producer that shares a client.
+    /// Returns a builder for a producer in `group` that has its own client. To share a client, use [`Client::producer`](crate::Client::producer).
     ///
-    /// A group names all producers that do the same work. It has 1 to 120 characters: ASCII letters, digits, `%`, `|`,
-    /// `_` and `-`.
+    /// Producers that do the same work share a group. A group name consists of 1 to 120 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
     pub fn builder(group: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::new(group.into())
     }
 
     /// Looks up the routes of the configured topics, within the producer's `timeout`, and starts the heartbeats.
     ///
-    /// The first send to a topic does the same, so this is only needed to detect errors early, and for a
-    /// [transaction checker](ProducerBuilder::transaction_checker), which no broker can ask before. It can be called again,
-    /// and then looks up the routes that are missing.
+    /// The first send to a topic does the same. Call this method to detect errors early, or if the producer has a [transaction checker](ProducerBuilder::transaction_checker), which brokers cannot reach before the first heartbeat. Calling it again looks up the routes that are still missing.
     ///
-    /// Name servers do not check credentials. A broker that refuses them is logged as a warning with the first heartbeat, and sends to it
-    /// fail at once.
+    /// Name servers do not check credentials, so this method does not detect wrong ones. If a broker rejects the credentials, the first heartbeat logs a warning, and sends to that broker fail immediately.
     ///
     /// # Errors
     ///
-    /// The first topic without a route. [`StartError::Closed`] if a [`shutdown`](Self::shutdown) begins before the end,
-    /// or has begun before.
+    /// Fails for the first topic whose route is not found. Returns [`StartError::Closed`] if a [`shutdown`](Self::shutdown) begins before or during the call.
     ///
     /// # Cancel safety
     ///
@@ -182,8 +174,7 @@ impl Producer {
 
     /// Sends `message` and waits until a broker has stored it.
     ///
-    /// Concurrent sends are stored in any order, also in one queue. To keep an order, wait for each receipt before the next send,
-    /// or use [`submit`](Self::submit).
+    /// Concurrent sends may be stored in any order, even within one queue. To preserve the order, await each receipt before the next send, or use [`submit`](Self::submit).
     ///
     /// # Errors
     ///
@@ -192,22 +183,21 @@ impl Producer {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, a request that is still queued is withdrawn. A request whose first byte was written is
-    /// finished, so the broker may store the message. No further attempt is made.
+    /// Dropping the future withdraws a request that is still queued. If its first byte was already written, the rest is written too, so the broker may store the message. No further attempt is made.
     #[inline]
     pub fn send(&self, message: Message) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
         send::single::send(&self.0, message, SendOptions::default())
     }
 
-    /// Sends `message` as [`send`](Self::send) does, with `options`.
+    /// Like [`send`](Self::send), with `options` that override the producer's settings.
     ///
     /// # Errors
     ///
-    /// As [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     ///
     /// # Cancel safety
     ///
-    /// As [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     #[inline]
     pub fn send_with(
         &self,
@@ -219,18 +209,17 @@ impl Producer {
 
     /// Sends `message` without requesting a response.
     ///
-    /// Success means that a socket has accepted the last byte. The broker may never read it. The send is not repeated
-    /// after a byte of it was written.
+    /// Success only means that the socket accepted the last byte; the broker may never read the message. The send is not retried once the broker may have received it.
     ///
     /// Behind Apache's proxy, a message with a sharding key does wait for its response, because the proxy may refuse the key.
     ///
     /// # Errors
     ///
-    /// As [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     ///
     /// # Cancel safety
     ///
-    /// As [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     pub fn send_oneway(
         &self,
         message: Message,
@@ -238,20 +227,17 @@ impl Producer {
         send::single::send_oneway(&self.0, message)
     }
 
-    /// Sends messages of one topic in one request, and waits until a broker has stored them. It stores all of them or
-    /// none, in one queue.
+    /// Sends messages of one topic in a single request, and waits until a broker has stored them. The broker stores either all of them, in one queue, or none.
     ///
-    /// Their encoded bodies and properties together have at most the producer's `max_message_size`;
-    /// [`send_batches`](Self::send_batches) sends more. They must not have a delay, and either none has a sharding key, or
-    /// all have the same one. Brokers ignore the properties for a priority and a lite topic in a batch, which is logged as a warning.
+    /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use [`send_batches`](Self::send_batches) for more. No message may have a delay, and all must have the same sharding key or none. Brokers ignore the priority and lite topic properties in a batch, so the producer logs a warning if they are set.
     ///
     /// # Errors
     ///
-    /// As for [`send`](Self::send). [`SendError::message_id`] is the id of the first message.
+    /// Same as [`send`](Self::send). [`SendError::message_id`] returns the id of the first message.
     ///
     /// # Cancel safety
     ///
-    /// As for [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     ///
     /// # Examples
     ///
@@ -273,20 +259,17 @@ impl Producer {
         batch::split::send_batch(&self.0, messages, options).await
     }
 
-    /// Stores `message` as the half message of a transaction. Consumers receive it after
-    /// [`Transaction::commit`], and never after [`Transaction::rollback`].
+    /// Begins a transaction by storing `message` as a half message, which is invisible to consumers. [`Transaction::commit`] delivers it, and [`Transaction::rollback`] discards it.
     ///
-    /// The broker asks a producer of the group about a transaction that is undecided for some time (6 s by default),
-    /// whatever the reason is. [`ProducerBuilder::transaction_checker`] sets the function that decides it.
+    /// If a transaction stays undecided for any reason (for 6 s by default), the broker asks a producer of the group for the decision. [`ProducerBuilder::transaction_checker`] sets the function that handles these checks.
     ///
     /// # Errors
     ///
-    /// As for [`send`](Self::send). A message with a delay is refused. After a failure with an unknown outcome, the
-    /// broker may have the half message, and then asks about it; [`resolve_unknown`](Self::resolve_unknown) does not find it.
+    /// Same as [`send`](Self::send). A message with a delay is rejected. If the outcome is unknown, the broker may have stored the half message, and will then send a transaction check. [`resolve_unknown`](Self::resolve_unknown) does not find half messages.
     ///
     /// # Cancel safety
     ///
-    /// As for [`send`](Self::send). A half message that was stored all the same is undecided.
+    /// Same as [`send`](Self::send). If the half message was stored anyway, its transaction is undecided.
     ///
     /// # Examples
     ///
@@ -300,7 +283,7 @@ impl Producer {
     /// match store_order() {
     ///     Ok(true) => transaction.commit().await?,
     ///     Ok(false) => transaction.rollback().await?,
-    ///     // The order may be stored all the same, so the transaction checker decides.
+    ///     // The order may have been stored anyway, so the transaction checker decides.
     ///     Err(_) => drop(transaction),
     /// }
     /// # Ok(())
@@ -314,28 +297,21 @@ impl Producer {
         transaction::begin(&self.0, message, options).await
     }
 
-    /// Asks the brokers whether they have stored a message, after a send that ended as
-    /// [`Certainty::Unknown`].
+    /// Asks the brokers whether they stored a message whose send failed with [`Certainty::Unknown`].
     ///
-    /// For a [`SendError`], the brokers of its unknown attempts are asked. For a topic and a message id
-    /// ([`UnknownMessage::new`]), the masters of all brokers in the route of the topic are asked. All are queried by
-    /// the message's unique key at the same time, within `budget`, which includes the route lookup; [`Duration::MAX`]
-    /// means no limit. The first copy found ends the queries.
+    /// Given a [`SendError`], this queries the brokers of the attempts with an unknown outcome. Given a topic and a message id ([`UnknownMessage::new`]), it queries every master in the topic's route. The queries look for the message's unique key, run concurrently, and stop as soon as one finds a copy. `budget` limits the whole call, including the route lookup; [`Duration::MAX`] means no limit.
     ///
-    /// A broker indexes a message after it has stored it. So a broker that does not find the message is asked again for
-    /// up to a second, or until the budget ends. A broker that cannot be reached, is busy or loses its connection is
-    /// asked again until the budget ends: a query changes nothing there.
+    /// A broker indexes a message only after storing it, so a query that finds nothing is retried for up to a second, within the budget. If a broker is unreachable, is busy or loses its connection, the query is retried until the budget runs out. That is safe because queries have no side effects.
     ///
     /// [`SendError::late_outcome`] waits for late responses instead and sends no request.
     ///
     /// # Errors
     ///
-    /// [`ResolveErrorKind::Unanswered`] if no copy was found and some brokers have not answered, with the reason for
-    /// each. If the outcome of the send is known, no broker is asked.
+    /// Returns [`ResolveErrorKind::Unanswered`], with a reason for each broker, if no copy was found and some queries failed. Returns [`ResolveErrorKind::NotUnknown`] without querying any broker if the send's outcome is already known.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future ends the queries.
+    /// Dropping the future cancels the queries.
     ///
     /// # Examples
     ///
@@ -364,20 +340,15 @@ impl Producer {
         resolve::resolve(&self.0, message.into(), RequestDeadline::after(budget)).await
     }
 
-    /// Shuts the producer down: accepts no more sends, waits up to `bound` for those in progress, unregisters the
-    /// group, and closes the connections. Sends that are still in progress then end with an error of their own.
+    /// Shuts the producer down gracefully: stops accepting sends, waits up to `bound` for those in progress, unregisters the group, and closes the connections. Any send that is still in progress then fails with its own error.
     ///
-    /// After that, sends fail at once as closed. A second call returns the report of the first. If the first call takes
-    /// longer than the bound of the second, the second call ends what is left and reports that. A shutdown takes at
-    /// most half a second longer than its bound.
+    /// Later sends fail immediately with [`SendErrorKind::Closed`]. A second call returns the first call's report. If the second call's bound expires first, it aborts the remaining work and reports that. A shutdown exceeds its bound by at most half a second.
     ///
-    /// A producer of a [`Client`](crate::Client) leaves the connections open, and the group registered if another
-    /// producer of the client has it. A request that is still in flight at the bound then ends with its response or its
-    /// deadline, and no other attempt follows.
+    /// A producer that shares a [`Client`](crate::Client) leaves the connections open, and leaves the group registered if another producer of the client uses it. A request that is still in flight when the bound expires runs until its response or its deadline, and is not retried.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the producer accepts no more sends. Another call continues the shutdown.
+    /// If the future is dropped, the producer stays closed to new sends. Call the method again to complete the shutdown.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         let ProducerState { client, member, shutdown, .. } = &*self.0;
@@ -390,14 +361,13 @@ impl Producer {
         }
     }
 
-    /// The resources in use by the requests of the producer's client, and by the bodies kept for retries.
+    /// Returns the resources that the producer's client uses for requests, and for bodies kept for retries.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.client.transport.usage()
     }
 
-    /// Lists up to `most` requests in flight and tombstones of the producer's client. Tombstones are requests that
-    /// ended without their response. Each entry is a snapshot of its own.
+    /// Lists up to `most` in-flight requests and tombstones of the producer's client. A tombstone tracks a request that timed out or was cancelled before its response arrived. Each entry is a separate snapshot.
     #[must_use]
     pub fn in_flight(&self, most: usize) -> InFlight {
         self.0.client.transport.in_flight(most)
@@ -409,7 +379,7 @@ impl Producer {
             self.0.client.routes.publish(topic, deadline).await.map_err(|error| match error {
                 LookupError::Failed(error) => StartError::Route(error),
                 LookupError::DeadlineExpired(_) => {
-                    // The returned error has no field for the name servers.
+                    // Log the name server failures, because the returned error has no field for them.
                     error.into_route_error(topic).log();
                     StartError::DeadlineExpired { topic: topic.clone() }
                 }

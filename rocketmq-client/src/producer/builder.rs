@@ -1,4 +1,4 @@
-//! The settings of a producer.
+//! The producer's builder, and the validation of its settings.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -37,8 +37,7 @@ use crate::{
     observe::ProducerMetrics,
 };
 
-/// The settings of a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder) and
-/// [`Client::producer`](crate::Client::producer).
+/// A builder for a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder) and [`Client::producer`](crate::Client::producer).
 ///
 /// The [client settings](#client-settings), such as `namesrv` and `signer`, apply only to a builder from
 /// `Producer::builder`. On a builder from `Client::producer`, they make [`build`](Self::build) fail.
@@ -64,25 +63,25 @@ pub struct ProducerBuilder {
     pub(super) before_send: Option<BeforeSend>,
 }
 
-/// The client of the producer.
+/// Where the producer gets its client from.
 #[derive(Clone)]
 enum ClientSource {
     /// A new client, for this producer alone.
     New(Box<ClientSettings>),
     Existing {
         client: Arc<ClientCore>,
-        /// The first setting of the client that was set on the producer.
+        /// The first client setting that was used on this builder. It makes `build` fail.
         misplaced: Option<&'static str>,
     },
 }
 
 impl ProducerBuilder {
-    /// The settings of a producer with a client of its own.
+    /// Creates a builder for a producer that has its own client.
     pub(crate) fn new(group: String) -> Self {
         Self::with(group, ClientSource::New(Box::default()))
     }
 
-    /// The settings of a producer of `client`.
+    /// Creates a builder for a producer that shares `client`.
     pub(crate) fn of_client(group: String, client: Arc<ClientCore>) -> Self {
         Self::with(group, ClientSource::Existing { client, misplaced: None })
     }
@@ -115,74 +114,59 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the budget of a send, for the route, all attempts and the pauses between them. Default 3 s.
-    /// [`Duration::MAX`] means no limit.
+    /// Sets the time budget of a send, which covers the route lookup, all attempts and the backoff between them. Default 3 s. [`Duration::MAX`] means no limit.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Sets the maximum number of requests of a send. Minimum 1.
+    /// Sets the maximum number of requests per send, including hedged requests. Minimum 1.
     ///
-    /// The default is 3, not counting those that a busy broker refuses: the send then waits for the broker until its
-    /// budget is used up. A number that is set here counts those, too.
+    /// The default is 3, not counting requests that a busy broker refuses: the send retries those until its timeout. An explicit limit counts them too.
     ///
-    /// A broker that cannot be connected to gets no request. So the send tries it again, with pauses, until the budget
-    /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
-    /// broker has moved. Requests that are throttled (status 215) count in the same way, and so does a lookup that
-    /// reaches no name server.
+    /// A failed dial does not count, because the broker received no request. The send redials with backoff until its timeout, so it survives a restart of the only broker. With a limit of 1, however, the first failed dial fails the send, unless the broker has moved to another address. The same rules apply to throttled requests (status 215) and to route lookups that reach no name server.
     ///
-    /// The pause after a busy broker's refusal doubles from 100 ms up to a fifth of the timeout (1 to 5 s),
-    /// with jitter. A last request is made just before the deadline.
+    /// The backoff after a busy broker's refusal starts at 100 ms and doubles up to a fifth of the timeout (clamped to between 1 and 5 s), with jitter. A final request is made just before the deadline.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// Sets whether a send may be repeated if its outcome is unknown. Default [`Duplicates::Allow`].
+    /// Sets whether a send may be retried or hedged while its outcome is unknown. Default [`Duplicates::Allow`].
     #[doc(alias("at-least-once", "at-most-once"))]
     pub const fn duplicates(mut self, duplicates: Duplicates) -> Self {
         self.duplicates = duplicates;
         self
     }
 
-    /// Sets how long an attempt runs alone, before a further one may begin at another broker. Default
-    /// [`Duration::MAX`]: two thirds of the remaining budget.
+    /// Sets how long an attempt may run before it is hedged, that is, before the producer also sends the message to another broker. Default [`Duration::MAX`]. The effective value is at most two thirds of the send's remaining time.
     ///
-    /// The earlier attempt continues until the deadline, and the first confirmation wins. No further attempt begins
-    /// while all other brokers are just as slow, or after a written one if duplicates are forbidden. None
-    /// begins during a write. Timer messages and transactions are only hedged if this is set.
+    /// The earlier attempt continues until the send's deadline, and the first confirmation wins. An attempt is not hedged while all other brokers are just as slow, while its write is making progress, or if duplicates are forbidden. Timer messages and transactions are hedged only if you set this timeout.
     ///
-    /// A further attempt goes to a broker whose sends take less than half as long as this one has waited, or
-    /// that has had no send lately. The receipt lists all attempts, with the confirmed one last.
+    /// The hedged request goes to a broker whose latency is less than half the time that the attempt has waited, or to a broker without recent sends. The receipt lists all attempts, with the confirmed one last.
     ///
-    /// A request that is still unwritten after half of the time, because the link is full, moves to such a
-    /// broker. If its answer would come too late, it lets younger requests go first.
+    /// If a saturated connection has not started to write the request after this timeout, or after half of the send's remaining time, the request is withdrawn and sent to such a broker instead. A queued request whose response would arrive too late lets newer requests go first (load shedding).
     pub const fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
     }
 
-    /// Sets what a send does if no broker accepts connections, or no name server while it has no route. Default
-    /// [`WhenUnreachable::Wait`].
+    /// Sets whether a send waits or fails when no broker accepts connections, or when it needs a route and no name server is reachable. Default [`WhenUnreachable::Wait`].
     pub const fn when_unreachable(mut self, when_unreachable: WhenUnreachable) -> Self {
         self.when_unreachable = when_unreachable;
         self
     }
 
-    /// Sets the maximum size of a body in bytes. Default 4 MiB, as in brokers. It must be less than the transport's
-    /// `max_frame_bytes`.
+    /// Sets the maximum body size in bytes. Default 4 MiB, which is also the brokers' default. It must be less than the transport's `max_frame_bytes`.
     pub const fn max_message_size(mut self, bytes: usize) -> Self {
         self.max_message_size = bytes;
         self
     }
 
-    /// Sets which queue a [sharding key](Message::with_sharding_key) selects, in all kinds of sends and in [`submit`](crate::Producer::submit).
-    /// Default [`QueueSelector::JavaString`]. Replaces [`select_queue`](Self::select_queue).
+    /// Sets how a [sharding key](Message::with_sharding_key) maps to a queue, for all kinds of sends and for [`submit`](crate::Producer::submit). Default [`QueueSelector::JavaString`]. Replaces [`select_queue`](Self::select_queue).
     ///
-    /// A message whose key is not the number that the selector needs fails with
-    /// [`MessageError::QueueSelection`](crate::MessageError::QueueSelection), and is not sent.
+    /// If the selector needs a numeric key and cannot parse the message's key, the message is not sent and fails with [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
     pub fn queue_selector(mut self, selector: QueueSelector) -> Self {
         self.key_routing = KeyRouting::Selector(selector);
         self
@@ -191,14 +175,12 @@ impl ProducerBuilder {
     /// Sets a function that selects the queue of a [sharding key](Message::with_sharding_key), as Java's `MessageQueueSelector` does. Replaces
     /// [`queue_selector`](Self::queue_selector).
     ///
-    /// It gets the key and the writable queues of the topic, and returns an index. The list is never empty, and has Java's order: by the name of
-    /// the broker and then by id, unless the topic has a fixed order. For a static topic it has all ids, and its broker names have no meaning.
+    /// The function receives the key and the topic's writable queues, and returns an index into that list. The list is never empty and is sorted as in Java: by broker name and then by queue id, unless the topic has a fixed queue order. For a static topic, the list contains all queue ids, and the broker names are meaningless.
     ///
     /// The function can be called several times for a message, or once for a batch. It should not block, and should return the same index for the
     /// same arguments. It is not called for a message without a key, or with [`SendOptions::queue`](crate::SendOptions::queue).
     ///
-    /// If it panics, its index is beyond the list, or the topic has more than 65,535 queues, the message fails with
-    /// [`MessageError::QueueSelection`](crate::MessageError::QueueSelection), and is not sent.
+    /// If the function panics or returns an index that is out of bounds, or if the topic has more than 65,535 queues, the message is not sent and fails with [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
     ///
     /// # Examples
     ///
@@ -219,48 +201,32 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sends a [`Delay`](crate::Delay) by time in the property `__STARTDELIVERTIME`, as hosted services of version 4 expect it. Default: in the
-    /// properties of version 5, and not to older brokers.
+    /// Sends a time-based [`Delay`](crate::Delay) in the `__STARTDELIVERTIME` property, which hosted version 4 services expect. By default, the producer uses the timer properties of version 5, and does not send such messages to older brokers.
     ///
-    /// **Apache's brokers ignore this property, and deliver the message at once.** [`Delay::After`](crate::Delay::After) counts from the start of
-    /// the send, by the clock of this machine. Such a message cannot be recalled. Delay levels stay as they are.
+    /// **Apache's brokers ignore this property and deliver the message immediately.** [`Delay::After`](crate::Delay::After) counts from the start of the send, by the local clock. Such a message cannot be recalled. Delay levels are not affected.
     #[doc(alias("__STARTDELIVERTIME"))]
     pub const fn start_deliver_time(mut self) -> Self {
         self.start_deliver_time = true;
         self
     }
 
-    /// Compresses the bodies of messages, for example with `Compression::default()` or
-    /// [`CompressionFormat::Lz4`](crate::CompressionFormat::Lz4). Default: bodies are sent as they are, because to compress one takes
-    /// longer than to send it through a fast network. The Java client compresses from 4 KiB on.
-    /// Go and Python consumers [read only zlib](crate::CompressionFormat).
+    /// Enables compression of message bodies, for example with `Compression::default()` or [`CompressionFormat::Lz4`](crate::CompressionFormat::Lz4). It is off by default, because compressing a body takes longer than sending it over a fast network. The Java client compresses bodies of 4 KiB or more. Go and Python consumers [read only zlib](crate::CompressionFormat).
     ///
-    /// A body is sent compressed if it has at least [`Compression::min_bytes`] and becomes smaller. `max_message_size` limits the
-    /// original. Consumers decompress it. The messages of a batch are sent as they are, because the broker has to separate them.
+    /// A body is sent compressed if it is at least [`Compression::min_bytes`] long and compression shrinks it. `max_message_size` applies to the uncompressed size. Consumers decompress bodies automatically. Batches are not compressed, because the broker has to split them into messages.
     ///
-    /// The time is part of the budget, and counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission). Bodies of more than
-    /// 16 KiB are compressed in blocking threads of tokio, one per processor, so that other tasks can run. A thread finishes its body
-    /// also if the send has ended.
+    /// Compression counts towards the send's timeout, as [`Stage::Admission`](rocketmq_transport::Stage::Admission). Bodies over 16 KiB are compressed on tokio's blocking threads, at most one per processor, so that other tasks can run. A thread finishes its body even if the send times out or is cancelled.
     pub fn compression(mut self, compression: impl Into<Compression>) -> Self {
         self.compression = Some(compression.into());
         self
     }
 
-    /// Sets the function that decides a transaction when a broker asks, because it is undecided for some time. It receives the
-    /// message, and returns what the application knows about it. Default: none, so that other producers of the group have to
-    /// decide. The function is not called for a transaction that this producer still holds open, or has ended recently.
+    /// Sets the function that handles transaction checks, which a broker sends when a transaction stays undecided for some time. The function receives the half message and returns the transaction's state. By default there is no checker, so other producers of the group have to decide. It is not called for a transaction that this producer still holds open, or has recently committed or rolled back.
     ///
-    /// The broker asks any producer of the group, so the transaction may be that of another process, or of one that has
-    /// ended. **That process may still be writing to the database, so answer `Unknown` if a young message has no row.** The broker asks up
-    /// to 15 times by default, and then discards the message.
+    /// The broker may ask any producer of the group, so the transaction may belong to another process, running or not. **That process may still be writing to the database, so return `Unknown` if you find no row for a recent message.** By default, the broker checks up to 15 times and then discards the message.
     ///
-    /// The producer stays registered at all brokers of its topics, however long it is idle: of the configured [`topics`](Self::topics)
-    /// from [`start`](crate::Producer::start) on, and of the last 1,024 others that it has sent to.
+    /// To receive checks, the producer stays registered with all brokers of its topics, however long it is idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has run, and the last 1,024 other topics that it sent to.
     ///
-    /// The function runs in a task of its own, for at most the transport's
-    /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If it panics or takes longer, the transaction stays
-    /// undecided. Checks run at the same time until their bodies have 32 MiB; further ones wait, which counts towards that time.
-    /// Those beyond [`peer_request_limit`](TransportConfig::peer_request_limit) are dropped with a warning.
+    /// Each check runs in its own task, limited by the transport's [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out, the transaction stays undecided. Checks run concurrently until their message bodies total 32 MiB. Further checks wait, and the wait counts towards that timeout. Checks beyond [`peer_request_limit`](TransportConfig::peer_request_limit) are dropped with a warning.
     ///
     /// # Examples
     ///
@@ -295,19 +261,16 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sends messages that are ready at the same time in one request, within the limits of `batch`. Default: each message has
-    /// a request of its own. [`AutoBatch`] has the details.
+    /// Combines concurrent sends into one request, within the limits of `batch`. By default, each message is sent in its own request. See [`AutoBatch`] for details.
     #[doc(alias("CPU time", "throughput"))]
     pub const fn auto_batch(mut self, batch: AutoBatch) -> Self {
         self.auto_batch = Some(batch);
         self
     }
 
-    /// Sets a function that changes each message before it is sent, for example to add a property.
-    /// Default: none. Java has `SendMessageHook` for that.
+    /// Sets a hook that can modify each message before it is sent, for example to add a property, like Java's `SendMessageHook`. Default: none.
     ///
-    /// It is called once for each message, whatever the number of attempts, in the span of the send if somebody listens to spans, else in
-    /// that of the caller. It should not block. A panic is that of the send.
+    /// The hook is called once per message, regardless of the number of attempts. It runs in the send's tracing span if that span is enabled, and otherwise in the caller's span. It should not block. A panic propagates to the caller of the send.
     ///
     /// # Examples
     ///
@@ -326,12 +289,9 @@ impl ProducerBuilder {
         self
     }
 
-    /// Limits the sends in flight, by their number and the bytes of their bodies. Others wait for their turn, first come, first served, within
-    /// their budgets. Default: no limit.
+    /// Limits the sends in flight, by number and by total body size. Further sends wait in FIFO order, within their timeouts. Under overload, a send that could no longer be confirmed in time lets newer sends go first. Default: no limit.
     ///
-    /// Without it, sends that exceed the limits of the [`TransportConfig`] fail at once, so that a service
-    /// can refuse work. With a lower limit here, the application can begin any number of sends at the same time. A batch counts as one send,
-    /// and a message that is larger than the limit is sent alone.
+    /// Without this limit, sends that exceed the limits of the [`TransportConfig`] fail immediately, so that a service can shed load. With a lower limit here, the application can start any number of sends concurrently. A batch counts as one send, and a message that is larger than the limit is sent alone.
     ///
     /// # Examples
     ///
@@ -348,11 +308,9 @@ impl ProducerBuilder {
         self
     }
 
-    /// Limits the messages that were [submitted](crate::Producer::submit) and have not finished, by their number (`requests`) and their
-    /// bytes with properties. Further calls wait for room, first come, first served. Default 16,384 messages and 32 MiB, minimum 1.
+    /// Limits the unfinished [submitted](crate::Producer::submit) messages, by number (`requests`) and by total size including properties. Further calls wait for capacity in FIFO order. Default 16,384 messages and 32 MiB, minimum 1.
     ///
-    /// A larger message is accepted when no other is left. This is a limit of memory. Below it, `submit` accepts only what the brokers can
-    /// store within the [`timeout`](Self::timeout).
+    /// A message that is larger than the limit is accepted once all others have finished. This setting bounds memory use. Even below it, `submit` accepts only what the brokers can store within the [`timeout`](Self::timeout).
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
         self
@@ -567,7 +525,7 @@ impl fmt::Debug for ProducerBuilder {
     }
 }
 
-/// Checks the name of a group, which brokers know as `qualified`.
+/// Validates a group name. `qualified` is the name with its namespace, as brokers see it.
 fn check_group(group: &str, qualified: &str) -> Result<(), BuildError> {
     match validate::group_defect(group, qualified, MAX_GROUP) {
         Some(GroupDefect::Blank) => Err(BuildError::GroupBlank),

@@ -1,4 +1,4 @@
-//! The decisions of a send, without I/O: which queue, how much time, whether to try again.
+//! A send's decisions, free of I/O: which queue to use, when to hedge, and whether to retry.
 
 pub(super) mod budget;
 pub(super) mod options;

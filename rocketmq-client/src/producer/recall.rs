@@ -23,32 +23,31 @@ use crate::{
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecallError {
-    /// The text is no handle of a delayed message. No broker was asked.
+    /// The string is not a valid recall handle. No request was sent.
     #[error("the recall handle is invalid")]
     InvalidHandle,
-    /// No route for the topic of the message was found.
+    /// No route was found for the message's topic.
     #[error(transparent)]
     Route(RouteError),
-    /// The producer's `timeout` ended before the route of the topic was found.
+    /// The producer's `timeout` expired before the topic's route was found.
     #[error("deadline expired while the route was looked up")]
     DeadlineExpired,
     /// The broker that has stored the message is not in the route of its topic, or has no master.
     #[error("the route of the topic has no master of broker {}", Excerpt::name(.0))]
     NoSuchBroker(String),
-    /// The broker has not confirmed that the message is recalled. One before version 5.3.2 was not asked
-    /// ([`OperationError::Unsupported`]). Status 16 means that it does not allow recalls, and status 604 that the message is due already.
+    /// The broker did not confirm the recall. Brokers older than 5.3.2 are not sent the request ([`OperationError::Unsupported`]). Status 16 means that the broker does not allow recalls, and status 604 that the message is already due.
     #[error("{} ({}){}", .0, .0.certainty(), hint(.0.error()))]
     Broker(PeerFailure),
     /// The producer was shut down, and the message was not recalled.
     #[error("the producer was shut down")]
     Closed,
-    /// The producer was shut down while the outcome of a request was unknown. The message may be recalled.
+    /// The producer was shut down while a request's outcome was unknown. The message may have been recalled.
     #[error("the producer was shut down before the broker confirmed the recall (Unknown)")]
     Interrupted,
 }
 
 impl RecallError {
-    /// Whether the broker may have recalled the message all the same.
+    /// Whether the broker may have recalled the message despite the error.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
@@ -75,8 +74,7 @@ impl RecallError {
         }
     }
 
-    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
-    /// For [`Interrupted`](Self::Interrupted), the last one that it may have reached.
+    /// The stage in which the last request failed, or [`Stage::Route`] if no request was made. For [`Interrupted`](Self::Interrupted), this is the furthest stage that the request may have reached.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -92,25 +90,23 @@ impl RecallError {
 }
 
 impl Producer {
-    /// Recalls a delayed message, so that it is not delivered. `handle` is that of its receipt
-    /// ([`SendReceipt::recall_handle`](crate::SendReceipt::recall_handle)); any producer can use it.
+    /// Recalls a delayed message, so that it is not delivered. `handle` comes from [`SendReceipt::recall_handle`](crate::SendReceipt::recall_handle), and any producer can use it.
     ///
-    /// Success means that the broker has stored the recall. It applies it before the message is due, and responds in the same way if
-    /// it does not have the message any more. The request is repeated within the producer's `timeout`.
+    /// Success means that the broker has stored the recall, which it applies before the message is due. The broker also reports success if it no longer has the message. The request is retried within the producer's `timeout`.
     ///
     /// A handle covers one copy of the message. If the send was retried after a lost connection, another copy
     /// may still be delivered: [`SendReceipt::may_have_duplicate`](crate::SendReceipt::may_have_duplicate)
     /// tells you, and [`Duplicates::Forbid`](crate::Duplicates::Forbid) prevents it.
     ///
-    /// Needs brokers of version 5.3.2 or later with the setting `recallMessageEnable=true`, which is not their default.
+    /// Requires brokers of version 5.3.2 or later with `recallMessageEnable=true`, which is not their default.
     ///
     /// # Errors
     ///
-    /// [`RecallError::certainty`] says whether the broker may have recalled the message all the same.
+    /// [`RecallError::certainty`] says whether the broker may have recalled the message despite the error.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the message may be recalled. The method can be called again.
+    /// If the future is dropped, the recall may still take effect. It is safe to call the method again.
     ///
     /// # Examples
     ///
@@ -187,7 +183,7 @@ async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -
     }
 }
 
-/// What to do about the response of a broker that has no or a general text.
+/// Advice to append to broker errors whose remark is missing or too general.
 fn hint(error: &OperationError) -> String {
     match error {
         OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. } => {

@@ -37,10 +37,9 @@ use crate::{
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct ReplyOptions {
-    /// The deadline of the whole send. Default: the producer's `timeout` after its start.
+    /// The deadline of the whole send. Default: the producer's `timeout`, counted from the start of the send.
     pub deadline: Option<RequestDeadline>,
-    /// The names and values of the reply's properties, by the rules of
-    /// [`Message::with_property`](crate::Message::with_property). Default: none.
+    /// The reply's properties as name-value pairs, which must follow the rules of [`Message::with_property`](crate::Message::with_property). Default: none.
     pub properties: Vec<(String, String)>,
 }
 
@@ -60,7 +59,7 @@ impl ReplyOptions {
     }
 }
 
-/// Without the properties, whose values may be secret.
+/// Omits the properties, whose values may be secret.
 impl fmt::Debug for ReplyOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ReplyOptions").field("deadline", &self.deadline).finish_non_exhaustive()
@@ -70,20 +69,17 @@ impl fmt::Debug for ReplyOptions {
 impl Producer {
     /// Sends `body` as the reply to `request`, a message that a consumer has received.
     ///
-    /// The broker passes it on to the client that waits for it, and responds when that client has confirmed it. So a success means that
-    /// the reply has arrived; whether the request still waits is not known. The broker also stores the reply by default, and
-    /// [`SendReceipt::queue`] says where.
+    /// The broker forwards the reply to the requester's client, and responds once that client has confirmed it. Success therefore means that the reply arrived, but not that the requester was still waiting. By default the broker also stores the reply, in [`SendReceipt::queue`].
     ///
-    /// The producer can be of any group. The request is not acked by the reply.
+    /// The producer can belong to any group. Replying does not acknowledge the request.
     ///
     /// # Errors
     ///
-    /// [`MessageError::NoRequest`] if the message was not sent as a request. The broker responds with status 1 if the client of the
-    /// requester is not connected to it. The other errors are those of [`send`](Self::send).
+    /// Fails with [`MessageError::NoRequest`] if the message was not sent as a request. The broker responds with status 1 if the requester's client is not connected to it. Other errors are the same as for [`send`](Self::send).
     ///
     /// # Cancel safety
     ///
-    /// As for [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     ///
     /// # Examples
     ///
@@ -105,15 +101,15 @@ impl Producer {
         self.reply_with(request, body, ReplyOptions::default()).await
     }
 
-    /// Sends a reply as [`reply`](Self::reply) does, with `options`.
+    /// Like [`reply`](Self::reply), with `options`.
     ///
     /// # Errors
     ///
-    /// As for [`reply`](Self::reply). An invalid property is refused before anything is sent.
+    /// Same as [`reply`](Self::reply). An invalid property is rejected before anything is sent.
     ///
     /// # Cancel safety
     ///
-    /// As for [`send`](Self::send).
+    /// Same as [`send`](Self::send).
     pub async fn reply_with(
         &self,
         request: &ReceivedMessage,
@@ -141,7 +137,7 @@ async fn reply(
         }
     };
     let observed = ObservedSend::prepared(producer, &mut message);
-    // The client of the requester is connected to the broker of the request.
+    // Try the broker that stored the request first, since the requester is connected to it.
     let first_broker = Some(request.queue().shared_broker().clone());
     let spec =
         SendSpec { kind: MessageKind::Reply, first_broker, ..SendSpec::new(producer, message, options) };

@@ -1,4 +1,6 @@
-//! Requests: messages that are answered by another one.
+//! The requesting side of request-reply messaging.
+//!
+//! A request is an ordinary send with a correlation id. A broker pushes the reply to this client, where `core/inbound/replies.rs` matches it by that id and wakes the caller.
 
 pub(super) mod error;
 
@@ -28,27 +30,21 @@ use crate::{
 };
 
 impl Producer {
-    /// Sends `message` as a request, and waits for the reply of a consumer.
+    /// Sends `message` as a request, and waits for a consumer's reply.
     ///
-    /// The deadline in `options`, or the producer's `timeout`, covers both. The consumer replies with
-    /// [`reply`](Self::reply), or with `MessageUtil.createReplyMessage` of the Java client. The body, the properties and the tag
-    /// of the reply are those that it has set.
+    /// The deadline in `options`, or else the producer's `timeout`, covers both the send and the wait. The consumer replies with [`reply`](Self::reply), or with the Java client's `MessageUtil.createReplyMessage`. The returned message carries the body, properties and tag that the consumer set.
     ///
-    /// If the outcome of the send is unknown, the request still waits for its reply until the deadline. If the send is repeated, a
-    /// consumer may receive the request twice. The first reply counts.
+    /// If the send's outcome is unknown, the call still waits for a reply until the deadline. If the send is retried or hedged, a consumer may receive the request twice. The first reply wins.
     ///
-    /// The request first waits up to 500 ms for the producer to be registered at the brokers.
+    /// Before sending, the call waits up to 500 ms for the producer to be registered with the brokers.
     ///
     /// # Errors
     ///
-    /// [`RequestError`] says whether a consumer may have received the request, and whether a broker has stored it. A broker cannot
-    /// pass a reply on while the connection to this client is interrupted; such a reply is lost unless the consumer repeats it.
-    /// Behind a proxy that passes no replies on, the request is [not sent](crate::SendErrorKind::Unsupported).
+    /// [`RequestError`] says whether a consumer may have received the request, and whether a broker stored it. A broker cannot forward a reply while its connection to this client is down; such a reply is lost unless the consumer resends it. Behind a proxy that does not forward replies, the request is [not sent](crate::SendErrorKind::Unsupported).
     ///
     /// # Cancel safety
     ///
-    /// As for [`send`](Self::send). A reply that comes after the drop is ignored, and counted by
-    /// [`unexpected_replies`](Self::unexpected_replies).
+    /// Same as [`send`](Self::send). A reply that arrives after the future was dropped is discarded, and counted in [`unexpected_replies`](Self::unexpected_replies).
     ///
     /// # Examples
     ///
@@ -72,7 +68,7 @@ impl Producer {
         request(&self.0, message, options).await
     }
 
-    /// The number of replies so far that the client of this producer did not wait for. They came too late, or twice.
+    /// Returns how many replies this producer's client has discarded because they were late or duplicates.
     #[must_use]
     pub fn unexpected_replies(&self) -> u64 {
         self.0.client.replies.unexpected()
@@ -98,21 +94,21 @@ async fn request(
     let spec = SendSpec { kind: MessageKind::Request, ..SendSpec::new(producer, message, options) };
     tokio::select! {
         biased;
-        // It may come before the response of the broker that has stored the request.
+        // The reply can arrive before the broker has confirmed the request.
         reply = reply.received() => reply.map_err(RequestError::CorruptReply),
         error = without_reply(&spec, observed) => Err(error),
     }
 }
 
-/// Sends the request, and waits until no reply can come in time any more.
+/// Sends the request, and returns the error to report if no reply arrives. Unless the send has certainly failed, this waits for the deadline or a shutdown. A reply cancels this future.
 async fn without_reply(spec: &SendSpec<'_>, observed: ObservedSend<'_>) -> RequestError {
     let mut history = History::new(spec);
-    // An invalid request, or one of a closed producer, needs no registration.
+    // Skip the registration if the request is invalid or the producer is closed. The send below reports that.
     if payload::check(spec).is_ok() {
         match routing::look_up(spec, &mut history).await {
             Ok(route) => Box::pin(register(spec, &route)).await,
             Err(kind) => {
-                // The send would have no time left to find the cause again.
+                // Fail here, since the send would have no time left to rediscover the cause.
                 let error = observed.span.in_scope(|| history.fail(spec, kind));
                 observed.failed(&error);
                 return error.into();
@@ -139,8 +135,7 @@ async fn without_reply(spec: &SendSpec<'_>, observed: ObservedSend<'_>) -> Reque
     }
 }
 
-/// Has the client registered at the brokers that may pass the reply on, and waits for that. One that does not respond delays the request only
-/// for a part of its budget.
+/// Registers the client with the brokers that may forward the reply. The wait is limited to a quarter of the remaining time, so that an unresponsive broker cannot use up the request's budget.
 async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
     let SendSpec { producer, message, deadline, .. } = spec;
     let (routes, registration) = (&producer.client.routes, &producer.client.registration);
@@ -151,7 +146,7 @@ async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
     let mut brokers = brokers_of(message.shared_topic(), route);
     let registered = async {
         for cluster in routes.clusters(message.topic()) {
-            // A client of Java replies through any broker of the cluster.
+            // A Java consumer may reply through any broker of the cluster.
             let topic = reply_topic(&cluster).into();
             if let Ok(route) = routes.publish(&topic, *deadline).await {
                 brokers.extend(brokers_of(&topic, &route));
@@ -163,7 +158,7 @@ async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
     until(Some(now + MAX_REGISTRATION.min(deadline.remaining(now) / 4)), registered).await;
 }
 
-/// The brokers of `route`, without those that are known not to respond.
+/// The masters in `route`, except those known to be unreachable.
 fn reachable(producer: &ProducerState, route: &PublishRoute) -> BTreeSet<Peer> {
     let health = producer.client.brokers.route_health(route, Instant::now());
     let brokers = route.brokers().iter().enumerate();
@@ -171,5 +166,5 @@ fn reachable(producer: &ProducerState, route: &PublishRoute) -> BTreeSet<Peer> {
     reachable.map(|(_, broker)| broker.master.clone()).collect()
 }
 
-/// The longest delay of a request by the registration.
+/// The longest time for which registration may delay a request.
 const MAX_REGISTRATION: Duration = Duration::from_millis(500);

@@ -1,4 +1,6 @@
-//! Determining whether a message is stored after a send with an unknown outcome.
+//! `Producer::resolve_unknown`: finds out whether a send with an unknown outcome stored its message.
+//!
+//! Each candidate broker is queried in its own task. Dropping the `JoinSet` aborts the remaining queries when a copy is found or the call is cancelled.
 
 mod broker_query;
 mod error;
@@ -69,7 +71,7 @@ impl fmt::Debug for UnknownMessage {
 }
 
 impl From<&SendError> for UnknownMessage {
-    /// The message of a failed send. Only the brokers of its unknown attempts may have it.
+    /// Identifies the message of a failed send. Only brokers whose attempt had an unknown outcome may have it.
     fn from(error: &SendError) -> Self {
         let mut brokers: Vec<BrokerAddress> = Vec::new();
         let is_unknown = |attempt: &&Attempt| attempt.certainty() == Some(Certainty::Unknown);
@@ -78,7 +80,7 @@ impl From<&SendError> for UnknownMessage {
                 brokers.push(BrokerAddress { name: attempt.broker().into(), peer: attempt.peer().clone() });
             }
         }
-        // The error does not list all attempts.
+        // If the error omits some attempts, any broker in the route may have the message.
         let is_incomplete = error.is_abridged() && error.certainty() == Certainty::Unknown;
         Self {
             topic: error.shared_topic().clone(),
@@ -94,11 +96,9 @@ impl From<&SendError> for UnknownMessage {
 pub enum Resolution {
     /// A broker has the message. Another one may have it as well.
     Stored(StoredCopy),
-    /// Every broker that was asked has responded that it does not know the message.
+    /// Every queried broker responded that it did not find the message.
     ///
-    /// This does not prove that the message is not, or will not be, stored: a broker that hung may still process the
-    /// bytes in its socket, a broker may need longer to index the message, and a broker that has lost its disk knows no
-    /// message.
+    /// This does not prove that the message is not, or will not be, stored. A stalled broker may still process the bytes in its socket, indexing may lag behind, and a broker that has lost its disk finds no messages at all.
     NotFound {
         /// The names of the brokers, each as an [`Excerpt`].
         brokers: Vec<Arc<str>>,
@@ -170,7 +170,7 @@ impl ResolveState<'_> {
         Err(ResolveErrorKind::Unanswered { failures, not_found })
     }
 
-    /// Checks everything that can be refused without a request.
+    /// Runs the checks that need no request.
     fn check(&self) -> Result<(), ResolveErrorKind> {
         if self.producer.member.is_closed() {
             return Err(ResolveErrorKind::Closed);

@@ -1,4 +1,6 @@
-//! Submitting messages, which are sent in batches without a wait for each.
+//! `Producer::submit`, which queues a message for a batch and returns before it is stored.
+//!
+//! The call waits for memory, a route and capacity in the send windows (`state/window.rs`), and then adds the message to a batch (`state/batcher.rs`). A spawned task sends the batch: a [`BatchTask`] for messages without sharding keys, or a [`QueueTask`] for messages with keys.
 
 use std::{
     pin::Pin,
@@ -31,11 +33,9 @@ use crate::{
     protocol::produce::batch,
 };
 
-/// The outcome of a message that was [submitted](Producer::submit), as a future.
+/// A future that resolves to the outcome of a [submitted](Producer::submit) message.
 ///
-/// A task sends the message, whether this future is polled, kept or dropped. **That task needs a runtime that runs**: a current-thread runtime
-/// does so only inside `block_on`, so synchronous code has to [`flush`](Producer::flush) there, or use a runtime with a worker thread. A failure that nobody waits for is logged, and
-/// [`Producer::flush`] returns it.
+/// A background task sends the message, whether this future is polled, kept or dropped. **That task needs a running runtime.** A current-thread runtime runs only inside `block_on`, so synchronous code must call [`flush`](Producer::flush) there, or use a runtime with a worker thread. If nobody awaits this future, a failure is still logged, and [`Producer::flush`] returns it.
 #[derive(Debug)]
 #[must_use = "the message is sent in any case, but only this future has its outcome"]
 pub struct PendingSend(BatchSlot);
@@ -49,43 +49,35 @@ impl Future for PendingSend {
 }
 
 impl Producer {
-    /// Submits a message, and does not wait until it is stored. Submitted messages share requests, and need no task each.
+    /// Queues a message for sending, without waiting until it is stored. Submitted messages are sent in batches, and do not need a task each.
     ///
-    /// Messages of one topic and [sharding key](Message::with_sharding_key) are stored in the order of their submission, also across
-    /// retries. Those without a key are stored in any order.
+    /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in submission order, even across retries. Messages without a key may be stored in any order.
     ///
-    /// **A message is submitted when this future returns `Ok`.** Its `timeout` begins then. Before, it waits for room, and for a route that
-    /// is not cached. There is room for 32 KiB for each second of the `timeout`, plus what the brokers have confirmed in the last quarter of
-    /// it, up to [`max_submitted`](crate::ProducerBuilder::max_submitted). So a slow link or an outage makes this call wait, without a limit of
-    /// its own. If a new route has moved its key to
-    /// another queue, it waits for the earlier messages of the key. Calls at the same time have no order, and [`send`](Self::send) does not
-    /// wait for submitted messages.
+    /// **A message is submitted when this future returns `Ok`**, and its `timeout` starts then. Concurrent calls are not ordered, and [`send`](Self::send) does not wait for submitted messages.
     ///
-    /// Messages without a key are batched as [`AutoBatch`](crate::AutoBatch) says, with up to 128 requests in flight. For those with a key, each
-    /// queue has one batch in flight, and its next request takes all that waits. While that batch is full,
-    /// this call waits. So a message waits for at most one request before its own, which counts as
-    /// [`Stage::Admission`]: choose a `timeout` above twice the slowest response.
+    /// # Backpressure
+    ///
+    /// The call waits for capacity, and for the route if it is not cached. The capacity is 32 KiB per second of `timeout`, plus the bytes that brokers confirmed during the last quarter of a `timeout`, up to [`max_submitted`](crate::ProducerBuilder::max_submitted). A slow link or an outage therefore makes the call wait, and this wait has no time limit. If a route change has moved the key to another queue, the call also waits for the key's earlier messages.
+    ///
+    /// # Batching
+    ///
+    /// Messages without a key are batched as described for [`AutoBatch`](crate::AutoBatch), with up to 128 requests in flight. For messages with a key, each queue has one batch in flight and collects waiting messages in a second batch. While the second batch is full, this call waits. A message therefore waits for at most one request before its own, which counts as [`Stage::Admission`]. Choose a `timeout` of more than twice the slowest response time.
     ///
     /// Each message of a batch keeps its own deadline, and a retry leaves out the expired ones.
     ///
-    /// Batches are sent by a task in the runtime of a caller. If that runtime ends, the task moves to that of another caller whose messages
-    /// it has, or else they fail as [`SendErrorKind::Interrupted`]. It continues after the drop of the producer, and
-    /// [`shutdown`](Self::shutdown) waits for it.
+    /// The task that sends a batch runs on a caller's runtime. If that runtime shuts down, the task moves to the runtime of another caller whose messages it holds. If there is none, the messages fail with [`SendErrorKind::Interrupted`]. The task keeps running after the producer is dropped, and [`shutdown`](Self::shutdown) waits for it.
     ///
-    /// **A submitted message that fails pauses its key**, so that no later one overtakes it. These fail as [`SendErrorKind::KeyPaused`]
-    /// until [`resume_key`](Self::resume_key). Other keys continue, unless 65,536 keys of the topic are paused.
+    /// # Ordering after a failure
     ///
-    /// A batch whose connection is lost is repeated, unless [`Duplicates`](crate::Duplicates) forbids it. The first copies of its messages
-    /// are in order. Second copies have the same ids, and can follow later messages.
+    /// **A submitted message that fails pauses its key**, so that no later message overtakes it. Later messages with that key fail with [`SendErrorKind::KeyPaused`] until you call [`resume_key`](Self::resume_key). Other keys are not affected, unless 65,536 keys of the topic are paused.
     ///
-    /// A batch that a broker rejects is sent again key by key, and then message by message, so only the keys
-    /// of rejected messages are paused. A FIFO topic behind a proxy takes one key in a request, which is
-    /// slower with many keys.
+    /// If the connection is lost, the batch is resent, unless [`Duplicates`](crate::Duplicates) forbids it. The first copies of its messages are in order. Duplicates have the same ids, and can be stored after later messages.
+    ///
+    /// If a broker rejects a batch, it is resent key by key and then message by message, so only the keys of rejected messages are paused. A FIFO topic behind a proxy accepts only one key per request, which is slower with many keys.
     ///
     /// # Errors
     ///
-    /// The message is invalid, its key is paused or selects no queue, its topic has no route, or the producer was shut down. The message is not submitted then,
-    /// and pauses nothing. [`SendError::message`] returns it, as it does after a failure of the [`PendingSend`].
+    /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the producer was shut down. The message is then not submitted, and no key is paused. [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
     ///
     /// # Cancel safety
     ///
@@ -109,7 +101,7 @@ impl Producer {
     /// ```
     #[doc(alias("ordered", "FIFO", "pipelining"))]
     pub async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
-        // A caller that always finds room must not keep the batches from its thread.
+        // Yield now and then, or a caller that never has to wait would starve the batch tasks on its thread.
         consume_budget().await;
         let mut span = None;
         if self.0.is_observed() {
@@ -126,17 +118,15 @@ impl Producer {
         Box::pin(submission.submit(message)).await
     }
 
-    /// Waits until all messages that were [submitted](Self::submit) before the call are stored or have failed, whichever handle of the
-    /// producer has submitted them. Their batches no longer wait for [`AutoBatch::max_delay`](crate::AutoBatch::max_delay).
+    /// Waits until all messages that were [submitted](Self::submit) before the call, through any clone of this producer, are stored or have failed. Their batches are sent without waiting for [`AutoBatch::max_delay`](crate::AutoBatch::max_delay).
     ///
     /// # Errors
     ///
-    /// The first failure of a submitted message since the last flush has returned. Only one flush returns it, and others may have failed as
-    /// well: each [`PendingSend`] has the outcome of its message.
+    /// Returns the first failure of a submitted message since the previous flush returned. Only one flush reports that failure. Other messages may have failed too: await each [`PendingSend`] for the individual outcomes.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe. The next flush returns the failure.
+    /// This method is cancel safe. If the future is dropped, the next flush reports the failure.
     ///
     /// # Examples
     ///
@@ -155,7 +145,7 @@ impl Producer {
         self.0.batcher.flush().await
     }
 
-    /// The keys that [`submit`](Self::submit) refuses at the moment, sorted by topic and key.
+    /// Returns the paused keys, which [`submit`](Self::submit) currently refuses, sorted by topic and key.
     #[must_use]
     pub fn paused_keys(&self) -> Vec<PausedKey> {
         self.0.batcher.paused_keys()
@@ -163,8 +153,7 @@ impl Producer {
 
     /// Lets [`submit`](Self::submit) accept messages of a paused key again. Returns whether the key was paused.
     ///
-    /// To keep the order, submit the failed messages again before any new one. They get new ids. A message whose outcome is unknown can
-    /// still be stored after them: [`SendError::late_outcome`] waits for its response.
+    /// To preserve the order, resubmit the failed messages before any new ones. They get new ids. An original whose outcome is unknown can still be stored after them; use [`SendError::late_outcome`] to wait for its response first.
     pub fn resume_key(&self, topic: &str, key: &str) -> bool {
         self.0.batcher.resume(topic, key)
     }
@@ -182,11 +171,11 @@ struct Submission<'p> {
     span: Option<Box<Span>>,
 }
 
-/// The result of a call, or the message that has to wait. It has the window that is full, if that is the reason.
+/// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait, with the full window if that is the reason.
 type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Option<FullWindow>)>>;
 
 impl<'p> Submission<'p> {
-    /// Waits for memory, for the route, for room in the windows, and for the messages of its key in another queue.
+    /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key still has in another queue.
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         let (producer, batcher) = (self.producer, &self.producer.batcher);
         let mut permit = Some(batcher.permits.take(batch::size_bound(&message)).await);
@@ -195,12 +184,12 @@ impl<'p> Submission<'p> {
             let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
                 Some(route) => route,
                 None => {
-                    // An old route is returned at once while its lookup is slow. A caller that gave up its turns for that would
-                    // never get to use them.
+                    // While a lookup is slow, the stale route is returned immediately. A caller that left its wait queues even then would lose its place on every iteration.
                     let route = turns.release_if_pending(look_up_route(producer, &message)).await;
                     route.map_err(|error| self.failed(&message, error))?
                 }
             };
+            // Subscribe before trying to join, so that no wake-up is missed.
             let finished = batcher.finished.notified();
             let full;
             (message, full) = match self.join(message, &mut permit, &route, &turns, Instant::now()) {
@@ -212,16 +201,17 @@ impl<'p> Submission<'p> {
                     if turns.advance(window).await {
                         continue;
                     }
-                    // No message can join the open batches until they have been sent.
+                    // This caller is first in the wait queue. No message can join until capacity is freed, so send the open batches without their delay.
                     batcher.close_submitted();
                 }
+                // The key has moved to another queue. Let other callers pass while its earlier messages finish.
                 None => turns = HeldTurns::default(),
             }
             finished.await;
         }
     }
 
-    /// Submits or refuses the message, unless it has to wait.
+    /// The fast path. Submits or refuses the message, or hands it back if it has to wait.
     #[inline(always)]
     fn try_submit(&self, message: Message) -> JoinAttempt {
         let ProducerState { settings, batcher, client, .. } = &**self.producer;
@@ -238,7 +228,7 @@ impl<'p> Submission<'p> {
         }
     }
 
-    /// Adds the message to a batch, which takes over the `permit`. Its topic has a route, and so is valid.
+    /// Adds the message to a batch, which takes over the `permit`. The topic needs no validation, since it has a route.
     #[inline(always)]
     fn join(
         &self,
@@ -258,7 +248,7 @@ impl<'p> Submission<'p> {
         let joining =
             if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
         let queue = match producer.settings.key_routing.queue(route, &message) {
-            // Only a key has an order to keep. A message for a lite topic finds its queue again in its own send.
+            // Only sharding keys need ordering. A lite topic message selects its queue again when it is sent.
             Ok(_) if message.sharding_key().is_none() => None,
             Ok(queue) => queue,
             Err(error) => {
@@ -274,7 +264,7 @@ impl<'p> Submission<'p> {
             None => batcher.join_unordered(entry, joining, turns),
             Some(queue) => {
                 if producer.client.brokers.is_unreachable(route, queue, now) {
-                    // Otherwise it would hold up the messages for other brokers.
+                    // Do not let an unreachable broker fill the link window that all brokers share.
                     entry.charge = 0;
                 }
                 batcher.join_ordered(queue, entry, joining, turns)
@@ -319,7 +309,7 @@ impl<'p> Submission<'p> {
     }
 }
 
-/// Looks up the route as a send does, within a `timeout` of its own.
+/// Looks up the route as a send does. The lookup gets a full `timeout`, separate from the message's.
 async fn look_up_route(producer: &ProducerState, message: &Message) -> Result<Arc<PublishRoute>, SendError> {
     let spec = SendSpec::new(producer, message.clone(), SendOptions::default());
     let mut history = History::new(&spec);

@@ -1,4 +1,6 @@
-//! Transactions: messages that are delivered when they are committed.
+//! Transactional messages, which consumers receive only after a commit.
+//!
+//! This module stores the half message and sends the decision. The broker's transaction checks are handled in `core/inbound/transaction_checks.rs`.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -27,11 +29,9 @@ use crate::{
 /// A transaction whose half message a broker has stored, returned by
 /// [`Producer::begin_transaction`](crate::Producer::begin_transaction).
 ///
-/// While it exists, its producer leaves the broker's checks about it unanswered, and does not call the checker. Other producers of the group
-/// can still be asked, and the broker discards the message after 15 checks, which take about seven minutes by default.
+/// While this value exists, its producer ignores the broker's checks for the transaction and does not call the checker. The broker can still ask other producers of the group. It discards the message after 15 checks, which take about seven minutes by default.
 ///
-/// A transaction that is dropped is undecided. The broker then asks a producer of the group, which decides it with its
-/// [transaction checker](crate::ProducerBuilder::transaction_checker).
+/// Dropping a transaction leaves it undecided. The broker then asks a producer of the group, whose [transaction checker](crate::ProducerBuilder::transaction_checker) decides.
 #[must_use = "consumers receive the message only after a commit"]
 pub struct Transaction {
     producer: Arc<ProducerState>,
@@ -40,6 +40,7 @@ pub struct Transaction {
     peer: Peer,
     /// The message, if it is recorded in a trace topic.
     traced: Option<Message>,
+    /// Suppresses checks for this transaction until it is dropped.
     _open: OpenTransaction,
 }
 
@@ -50,7 +51,7 @@ pub(super) async fn begin(
     options: SendOptions,
 ) -> Result<Transaction, SendError> {
     let traced = producer.client.trace.as_ref().map(|_| message.clone());
-    // A broker may ask before its response to the send has arrived.
+    // Mark the transaction as open first: a check can arrive before the response to the send.
     let message_id = producer.keys.next(Instant::now());
     let open = producer.transactions.begin(message_id.as_str());
     let receipt = send_half(producer, message, message_id, options).await?;
@@ -60,23 +61,19 @@ pub(super) async fn begin(
 }
 
 impl Producer {
-    /// Waits up to `bound` until all [commits](Transaction::commit) of this producer are confirmed. Call it before a shutdown, unless
-    /// other producers of the group have a transaction checker. [`Duration::ZERO`] does not wait, and a shutdown ends the wait.
+    /// Waits up to `bound` until all of this producer's [commits](Transaction::commit) are confirmed. Call it before a shutdown, unless other producers of the group have a transaction checker. [`Duration::ZERO`] does not wait, and a shutdown interrupts the wait.
     ///
-    /// A broker usually confirms a commit before it returns. Otherwise, and always behind Apache's proxy, a commit is confirmed when
-    /// the broker has asked about it and the answer was accepted. That takes up to a minute with default settings.
+    /// A commit is usually confirmed by the time `commit` returns. Otherwise, and always behind Apache's proxy, it is confirmed once the broker has sent a transaction check and the producer's response has been accepted. With default settings, that takes up to a minute.
     ///
-    /// The proxy confirms only that it has accepted the answer to a check. It also carries out a commit that
-    /// follows an unanswered check, and that commit stays unconfirmed.
+    /// The proxy confirms only that it accepted the response to a check. It also applies a commit that follows an ignored check, and such a commit stays unconfirmed.
     ///
     /// # Errors
     ///
-    /// The commits that are still unconfirmed. One may have taken effect all the same, if its response was lost or the broker has asked
-    /// another producer of the group.
+    /// Returns the commits that are still unconfirmed. They may have taken effect anyway, if a response was lost or the broker asked another producer of the group.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
     ///
     /// # Examples
     ///
@@ -101,7 +98,7 @@ impl Producer {
 }
 
 impl Transaction {
-    /// The receipt of the half message. Its offsets are those of the half message; the committed one gets others.
+    /// The receipt of the half message. The committed message is stored at different offsets.
     #[must_use]
     pub const fn receipt(&self) -> &SendReceipt {
         &self.receipt
@@ -109,41 +106,37 @@ impl Transaction {
 
     /// Asks the broker to deliver the message.
     ///
-    /// Waits for the response within the producer's `timeout`. During an outage it dials again, as a send does, and follows a broker that
-    /// has moved. Success means that the request was written.
+    /// Waits for the response within the producer's `timeout`. Like a send, it redials during an outage and follows a broker to a new address. Success means that the request was written.
     ///
-    /// **The decision stands from the first poll on, also after an error.** If the broker has not confirmed it, the producer repeats it when
-    /// the broker asks. Behind Apache's proxy each commit takes effect in this way, so the producer has to run until then: see
-    /// [`Producer::confirm_commits`].
+    /// **The decision is final from the first poll, even if this method fails.** If the broker has not confirmed the commit, the producer resends it in response to the broker's transaction check. Behind Apache's proxy, every commit takes effect this way, so the producer must keep running until then: see [`Producer::confirm_commits`].
     ///
     /// # Errors
     ///
-    /// The request was not written. [`TransportError::certainty`] says whether the broker may have received it all the same. Do not undo
-    /// the work of the transaction: its message is delivered as soon as the broker can ask this producer, or another one with a checker.
+    /// Fails if the request could not be written. [`TransportError::certainty`] says whether the broker may have received it anyway. Do not undo the transaction's work: the message is delivered as soon as a check reaches this producer, or another producer with a checker.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped after its first poll, the commit is unconfirmed, as after an error. Before, the transaction is undecided.
+    /// Dropping the future after its first poll leaves the commit unconfirmed, like an error. Dropping it earlier leaves the transaction undecided.
     pub async fn commit(self) -> Result<(), TransportError> {
         self.end(EndTransaction::COMMIT).await
     }
 
-    /// Asks the broker to discard the message. The request has no response. The producer repeats it if the broker asks.
+    /// Asks the broker to discard the message. The request is one-way. The producer resends it if the broker sends a transaction check.
     ///
     /// # Errors
     ///
-    /// As for [`commit`](Self::commit).
+    /// Same as [`commit`](Self::commit).
     ///
     /// # Cancel safety
     ///
-    /// As for [`commit`](Self::commit).
+    /// Same as [`commit`](Self::commit).
     pub async fn rollback(self) -> Result<(), TransportError> {
         self.end(EndTransaction::ROLLBACK).await
     }
 
     async fn end(self, decision: i32) -> Result<(), TransportError> {
         let Self { producer, receipt, traced, .. } = &self;
-        // A shutdown waits for the end of the transaction.
+        // Makes a shutdown wait for this commit or rollback.
         let _in_progress = producer.member.begin();
         let topic = receipt.queue().topic();
         let namespace = producer.client.routes.namespace();
@@ -168,9 +161,9 @@ impl Transaction {
         Ok(())
     }
 
-    /// Sends `end` until it is written and not refused, or the timeout ends. Returns the address of the broker.
+    /// Retries `end` until it is written and not refused, or the timeout expires. Returns the broker's address.
     ///
-    /// A request that the broker may have carried out is not repeated, since a second commit would deliver the message twice.
+    /// A request that the broker may have applied is not retried, since a second commit would deliver the message twice.
     async fn send(&self, end: &EndTransaction<'_>) -> Result<Peer, TransportError> {
         let ProducerState { client, member, settings, transactions, .. } = &*self.producer;
         let topic = &Arc::from(self.receipt.queue().topic());
@@ -179,7 +172,7 @@ impl Transaction {
         let deadline = RequestDeadline::from(now, settings.timeout);
         // The broker may have another address by now.
         let peer = client.routes.master(topic, broker).unwrap_or_else(|| self.peer.clone());
-        // Each request continues the clock of the one before, so that an error has the time of all.
+        // Each request continues its predecessor's stage clock, so that an error reports the total time.
         let shared_clock = Mutex::new(StageClock::start(Stage::Admission, now));
         let clock = || shared_clock.lock();
         let gives_up = |error: &OperationError| {
@@ -211,8 +204,7 @@ impl fmt::Debug for Transaction {
     }
 }
 
-/// The position in the broker's log, from the id that the broker gave the message. An id without a position gives 0: the broker
-/// then refuses to end the transaction, and asks instead.
+/// Extracts the position in the broker's log from an offset message id. Returns 0 for a malformed id: the broker then rejects the decision and sends a transaction check instead.
 fn log_offset(offset_message_id: &str) -> i64 {
     offset_message_id.parse().map_or(0, |id: OffsetMessageId| id.log_offset)
 }

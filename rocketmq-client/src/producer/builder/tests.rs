@@ -1,4 +1,4 @@
-//! The checks of the settings.
+//! Validation of the producer's settings.
 
 use super::*;
 use crate::producer::Producer;

@@ -12,7 +12,7 @@ use crate::{
     producer::policy::plan::AttemptPlan,
 };
 
-/// The attempts of one send, with the certainty over all of them. The list is bounded.
+/// A bounded list of a send's attempts, and their combined certainty: whether any broker may have stored the message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempts {
     list: AttemptList,
@@ -23,12 +23,12 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// The attempts of a send whose task was dropped. They are not listed, and any may have reached its broker.
+    /// Stands in for the attempts of a send whose task was dropped. Their details are lost, so the outcome is unknown.
     pub(crate) const fn interrupted() -> Self {
         Self { list: AttemptList::Empty, count: 1, copies: 1, certainty: Some(Certainty::Unknown) }
     }
 
-    /// Adds an attempt that has ended. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
+    /// Adds a finished attempt. Beyond [`MAX_LISTED`] attempts, entries are dropped from the middle of the list.
     #[inline(always)]
     pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {
@@ -40,7 +40,7 @@ impl Attempts {
         self.list.push(attempt);
     }
 
-    /// Returns the number of an attempt that begins.
+    /// Counts a new attempt and returns its number.
     pub(crate) const fn begin(&mut self) -> u32 {
         self.count = self.count.saturating_add(1);
         self.count
@@ -76,7 +76,7 @@ impl Attempts {
     }
 }
 
-/// The listed attempts. Of successive ones without a connection to the same broker, only the last, and their number.
+/// Lists the attempts. Consecutive failures to connect to the same broker are shown as the last one and a count.
 impl fmt::Display for Attempts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "; attempts:";
@@ -143,7 +143,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// The number of the attempt within the send, from 1, in the order in which they began.
+    /// The attempt's number within its send, counted from 1 in starting order.
     #[must_use]
     pub const fn number(&self) -> u32 {
         self.number
@@ -173,7 +173,7 @@ impl Attempt {
         self.carrier.map(|(generation, _)| generation)
     }
 
-    /// The opaque of the request on that connection. `None` if the request was not written.
+    /// The request's id (its `opaque` field) on that connection. `None` if the request was not written.
     #[must_use]
     pub fn opaque(&self) -> Option<Opaque> {
         self.carrier.map(|(_, opaque)| opaque)
@@ -185,7 +185,7 @@ impl Attempt {
         self.stage
     }
 
-    /// Whether the broker may have stored the message. `None` if it has.
+    /// Whether the broker may have stored the message despite the failure. `None` if the attempt succeeded.
     #[must_use]
     pub fn certainty(&self) -> Option<Certainty> {
         self.failure.as_ref().map(|failure| failure.certainty)
@@ -197,13 +197,13 @@ impl Attempt {
         self.elapsed
     }
 
-    /// When a further attempt could begin.
+    /// When this attempt became eligible to be withdrawn or hedged.
     #[must_use]
     pub const fn plan(&self) -> &AttemptPlan {
         &self.plan
     }
 
-    /// Why the attempt failed. `None` if the broker has stored the message.
+    /// Why the attempt failed. `None` if it succeeded.
     #[must_use]
     pub fn error(&self) -> Option<&SendErrorKind> {
         self.failure.as_ref().map(|failure| &failure.kind)
@@ -225,7 +225,7 @@ impl Attempt {
         );
     }
 
-    /// Whether `next` was made right after this attempt, and both found no connection to the same broker.
+    /// Whether `next` directly followed this attempt, and both failed to connect to the same broker.
     pub(crate) fn is_repeated_by(&self, next: &Self) -> bool {
         let unconnected = |attempt: &Self| {
             attempt.stage == Stage::Connect && attempt.certainty() == Some(Certainty::NotSent)
@@ -251,8 +251,7 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Details of a timeout: whether anything was received from the broker after the request was written, and how
-/// long the client stood still.
+/// Details of a timeout: whether the broker sent anything after the request was written, and how long the client was stalled.
 struct TimeoutDetails<'a>(&'a TransportError);
 
 impl fmt::Display for TimeoutDetails<'_> {

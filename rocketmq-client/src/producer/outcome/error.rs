@@ -1,4 +1,4 @@
-//! The error of a failed send, and its line in the log.
+//! The error of a failed send, and its log line.
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -19,13 +19,12 @@ use crate::{
     protocol::status,
 };
 
-/// A send has failed. One pointer wide and cheap to clone.
+/// The error of a failed send. One pointer wide and cheap to clone.
 ///
 /// [`certainty`](Self::certainty) covers all attempts: `Unknown` if a broker may have stored the message, else
 /// `Refused` if a broker or a local limit refused it, else `NotSent`.
 ///
-/// Its text has the time in each stage, and the id of a message that may be stored. It includes the cause of each attempt, so it has no source. [`kind`](Self::kind) and
-/// [`attempts`](Self::attempts) return the causes as values.
+/// The `Display` output shows the time spent in each stage, and the message id if the message may have been stored. It also includes each attempt's cause, so `source` returns `None`. Use [`kind`](Self::kind) and [`attempts`](Self::attempts) to inspect the causes.
 #[derive(Clone)]
 pub struct SendError(pub(super) Arc<SendReport>);
 
@@ -33,7 +32,7 @@ pub struct SendError(pub(super) Arc<SendReport>);
 #[derive(Clone, Debug)]
 pub(crate) struct SendReport {
     pub(crate) kind: SendErrorKind,
-    /// The code of its requests.
+    /// The request code of the attempts.
     pub(crate) request: Code,
     pub(crate) topic: Arc<str>,
     pub(crate) message_id: UniqueKey,
@@ -43,7 +42,7 @@ pub(crate) struct SendReport {
     pub(crate) attempts: Attempts,
     /// The name servers that had not returned a route by the deadline.
     pub(crate) name_servers: Vec<PeerFailure>,
-    /// The address of a broker that could not be connected to, if the broker should announce another one.
+    /// The address that an unreachable broker announces, if that address looks misconfigured.
     pub(crate) announced: Option<AnnouncedAddress>,
     pub(crate) clock: StageClock,
     pub(crate) budget: Duration,
@@ -58,7 +57,7 @@ impl SendError {
         Self(Arc::new(SendReport { topic, ..report }))
     }
 
-    /// The error of one message, if `self` is that of its batch.
+    /// Derives one message's error from the error of its batch.
     pub(crate) fn of_message(&self, part: &BatchPart) -> Self {
         Self(Arc::new(SendReport {
             message_id: part.message_id,
@@ -70,31 +69,30 @@ impl SendError {
         }))
     }
 
-    /// The error after a wait for a late response until `now`.
+    /// Returns a copy whose clock includes the wait for a late response until `now`.
     pub(crate) fn extended_to(&self, now: Instant) -> Self {
         let mut report = SendReport::clone(&self.0);
         report.clock.stop(now);
         Self(Arc::new(report))
     }
 
-    /// Keeps the submitted message that has failed.
+    /// Attaches the failed message, so that the application can resubmit it.
     pub(crate) fn attach(&mut self, message: Message) {
         Arc::make_mut(&mut self.0).message = Some(Box::new(message));
     }
 
-    /// The message, if it was given to [`Producer::submit`](crate::Producer::submit), so that it can be submitted again. It has the changes of
-    /// [`before_send`](crate::ProducerBuilder::before_send). `None` after the other ways to send.
+    /// Returns the message if it was passed to [`Producer::submit`](crate::Producer::submit), so that you can resubmit it. It includes the changes made by [`before_send`](crate::ProducerBuilder::before_send). Returns `None` for all other send methods.
     #[must_use]
     pub fn message(&self) -> Option<&Message> {
         self.0.message.as_deref()
     }
 
-    /// The failure of the messages that were submitted after this one with the same key.
+    /// The error kind for later messages with the same key, which this failure pauses.
     pub(crate) fn pausing_key(&self) -> SendErrorKind {
         SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
     }
 
-    /// If this batch is stored nowhere because a broker has refused its size, a smaller size to try.
+    /// Returns a smaller batch size to try, if a broker refused this batch as too large and no broker can have stored it.
     pub(crate) fn smaller_batch(&self) -> Option<usize> {
         let SendErrorKind::Answer { code, remark } = self.kind() else { return None };
         status::smaller_batch(*code, remark, self.0.bytes).filter(|_| self.certainty() == Certainty::Refused)
@@ -112,7 +110,7 @@ impl SendError {
         self.0.kind.code_id()
     }
 
-    /// The stage that the send had reached at its end.
+    /// The stage in which the send failed.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self.0.attempts.last() {
@@ -127,19 +125,18 @@ impl SendError {
         self.0.attempts.certainty().unwrap_or_else(|| self.0.kind.certainty())
     }
 
-    /// The attempts, in the order in which they ended. Of more than sixteen attempts, the first eight and the last eight.
+    /// The attempts, in the order in which they finished. If there were more than sixteen, only the first eight and the last eight are listed.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.0.attempts.list()
     }
 
-    /// Whether [`attempts`](Self::attempts) lacks some of them.
+    /// Whether [`attempts`](Self::attempts) omits some attempts.
     pub(crate) fn is_abridged(&self) -> bool {
         self.0.attempts.is_abridged()
     }
 
-    /// The name servers that were asked for the route of the topic and returned none, each with its error or the time
-    /// it was silent. Empty if a route was known.
+    /// The name servers that failed to return the topic's route, each with its error or the time spent waiting for it. Empty if a route was known.
     #[must_use]
     pub fn name_servers(&self) -> &[PeerFailure] {
         match self.kind() {
@@ -156,7 +153,7 @@ impl SendError {
         }
     }
 
-    /// The address that a broker should not have announced, as text.
+    /// The hint about a broker address that looks misconfigured.
     pub(crate) fn announced(&self) -> Option<&AnnouncedAddress> {
         self.0.announced.as_ref()
     }
@@ -172,8 +169,7 @@ impl SendError {
         &self.0.topic
     }
 
-    /// The id that the client gave the message, the same in all attempts: 32 hexadecimal digits. A broker that has
-    /// stored the message knows it by this id.
+    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts. If a broker stored the message, it can be looked up by this id.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.0.message_id.as_str()
@@ -189,7 +185,7 @@ impl SendError {
         self.0.index
     }
 
-    /// The size of the body in bytes, after its compression.
+    /// The body size in bytes, after compression.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.bytes
@@ -207,7 +203,7 @@ impl SendError {
         self.0.clock.elapsed()
     }
 
-    /// The budget of the send. [`Duration::MAX`] means no limit.
+    /// The send's time budget. [`Duration::MAX`] means no limit.
     #[must_use]
     pub fn budget(&self) -> Duration {
         self.0.budget
@@ -232,7 +228,7 @@ impl fmt::Display for SendError {
     }
 }
 
-/// One line, as `unwrap` prints it. `{:#?}` shows every field.
+/// Prints one line, to keep `unwrap` output short. `{:#?}` shows every field.
 impl fmt::Debug for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() {
@@ -247,11 +243,11 @@ impl fmt::Debug for SendError {
 
 impl Error for SendError {}
 
-/// A failed send in the log. Its text is the reason.
+/// A failed send as the failure log sees it. `Display` prints the reason.
 #[derive(Debug)]
 pub(crate) struct FailedSend {
     pub(crate) error: SendError,
-    /// How long the client has stood still during a send whose time ran out before its first attempt.
+    /// How long the client was stalled, if the send timed out before its first attempt.
     pub(crate) client_stalled: Option<Duration>,
 }
 
@@ -260,7 +256,7 @@ impl FailedOperation for FailedSend {
         "send"
     }
 
-    /// The whole send, with the connection of its last attempt.
+    /// Describes the whole send, with the connection details of its last attempt.
     fn line(&self) -> FailureLine<'_> {
         let error = &self.error;
         let (stage, certainty) = (error.stage(), error.certainty());
@@ -305,7 +301,7 @@ impl FailedOperation for FailedSend {
 impl fmt::Display for FailedSend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.error.kind() {
-            // The text of the kind includes the name servers.
+            // A route error already prints the name server failures.
             kind @ SendErrorKind::Route(_) => kind.fmt(f)?,
             kind => write!(f, "{kind}{}", self.error.route_failures())?,
         }

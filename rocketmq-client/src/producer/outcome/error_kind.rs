@@ -16,14 +16,14 @@ use crate::{
     },
 };
 
-/// Why an attempt or a send failed. Its text includes the causes, so it has no source.
+/// Why an attempt or a send failed. The `Display` output includes the causes, so `source` returns `None`.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendErrorKind {
     /// The message is invalid. Nothing was sent.
     #[error(transparent)]
     InvalidMessage(MessageError),
-    /// The budget was used up before an attempt could begin.
+    /// The deadline expired before an attempt could start.
     #[error("deadline expired")]
     DeadlineExpired,
     /// No route for the topic was found.
@@ -32,7 +32,7 @@ pub enum SendErrorKind {
     /// The requested queue is not among the writable queues of the topic.
     #[error("no such queue: {0}")]
     NoSuchQueue(MessageQueue),
-    /// The limit of bytes that are kept for retries was reached. Nothing was sent.
+    /// The memory limit for bodies kept for retries was reached. Nothing was sent.
     #[error(transparent)]
     QueueSaturated(Refusal),
     /// The broker responded with a status other than success.
@@ -40,7 +40,7 @@ pub enum SendErrorKind {
     Answer {
         /// The status.
         code: Code,
-        /// An [`Excerpt`] of the broker's text.
+        /// An [`Excerpt`] of the broker's error text.
         remark: Arc<str>,
     },
     /// The broker has stored the message, but the location in its response is missing or malformed.
@@ -52,8 +52,7 @@ pub enum SendErrorKind {
     /// The producer was shut down.
     #[error("the producer was shut down")]
     Closed,
-    /// An earlier [submitted](crate::Producer::submit) message has failed, and this one must not overtake it. Nothing was sent.
-    /// [`Producer::resume_key`](crate::Producer::resume_key) ends the pause.
+    /// An earlier [submitted](crate::Producer::submit) message with the same sharding key failed, and this message must not overtake it. Nothing was sent. Call [`Producer::resume_key`](crate::Producer::resume_key) to continue.
     #[error("the sharding key is paused by the failure of {message_id}, until resume_key is called")]
     #[non_exhaustive]
     KeyPaused {
@@ -62,33 +61,29 @@ pub enum SendErrorKind {
         /// Whether a broker may have stored the earlier message.
         certainty: Certainty,
     },
-    /// The broker lacks what the message needs, such as a delay by time. Nothing was sent to it.
+    /// The broker does not support a feature that the message needs, such as a time-based delay. The message was not sent to it.
     #[error(transparent)]
     Unsupported(UnsupportedFeature),
-    /// The task that was to send the message was dropped, because its runtime has ended. The producer can be used in another runtime.
+    /// The task that was sending the message was dropped because its runtime shut down. The producer can still be used on another runtime.
     #[error("the runtime that was sending it has ended")]
     Interrupted,
-    /// This attempt ran beside an earlier one, which ended first. No send fails with this kind. Unless the attempt's
-    /// certainty is `NotSent`, the message may be stored twice.
+    /// This hedged attempt was cancelled because an earlier attempt finished first. Only attempts have this kind; no send fails with it. Unless the attempt's certainty is `NotSent`, the message may be stored twice.
     #[error("an earlier attempt ended first")]
     Superseded,
 }
 
 impl SendErrorKind {
-    /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others
-    /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), those of the transport, `RMQ-C23` for
-    /// [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and `RMQ-C26` for
-    /// [`Superseded`](Self::Superseded).
+    /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes, `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and `RMQ-C26` for [`Superseded`](Self::Superseded).
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
-    /// The stable identifier of the kind. If the transport or the route lookup failed, that of their error.
+    /// The stable identifier of the kind. For a transport or route failure, this is the inner error's identifier.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         Self::CODE_IDS[match self {
             Self::Route(error) => return error.code_id(),
             Self::Transport(error) => return error.code_id(),
-            // The length of the list is a part of its type.
+            // These codes are not in `CODE_IDS`, because a longer array would change its public type.
             Self::KeyPaused { .. } => return "RMQ-C23",
             Self::Superseded => return "RMQ-C26",
             Self::Unsupported(lack) => return lack.code_id(),
@@ -102,7 +97,7 @@ impl SendErrorKind {
         }]
     }
 
-    /// Whether the topic requires the property of a sharding key or refuses it, if that is the failure (`DefaultTopicMessageTypeValidator`).
+    /// Interprets a proxy's message type error (`DefaultTopicMessageTypeValidator`): `Some(true)` if the topic requires the sharding key property, `Some(false)` if it forbids it, and `None` for any other failure.
     pub(crate) fn requires_key(&self) -> Option<bool> {
         let Self::Answer { code: code::MESSAGE_ILLEGAL, remark } = self else { return None };
         let is_required = remark.contains("expected type is FIFO, but actual type is NORMAL");
@@ -128,7 +123,7 @@ impl SendErrorKind {
     }
 }
 
-/// The text of a kind without its causes.
+/// Displays an error kind without its causes.
 pub(crate) struct KindSummary<'a>(pub(crate) &'a SendErrorKind);
 
 impl fmt::Display for KindSummary<'_> {
@@ -164,7 +159,7 @@ impl From<TransportError> for AttemptFailure {
     }
 }
 
-/// Reads the response of a broker to a send.
+/// Decodes a broker's response to a send.
 pub(crate) fn read(response: &Command) -> Result<(SendStatus, SendResponse), AttemptFailure> {
     match operation::read::<SendRequest<'_>>(response) {
         Ok(Ok(stored)) => Ok(stored),

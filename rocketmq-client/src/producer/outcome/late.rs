@@ -1,4 +1,6 @@
-//! The outcome of a send according to late responses.
+//! Resolves a send's unknown outcome from responses that arrive after its deadline.
+//!
+//! The transport error of each timed-out attempt holds a handle that the connection's reader completes if the response still arrives. This module waits on those handles, and sends no requests.
 
 use std::{
     future::{Future, poll_fn},
@@ -25,26 +27,25 @@ use crate::{
     runtime::time::until,
 };
 
-/// The outcome of a send that had ended as [`Certainty::Unknown`], according to late responses.
+/// What late responses reveal about a send that failed with [`Certainty::Unknown`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LateOutcome {
     /// A broker has stored the message. If the outcome of several attempts was unknown, another broker may have stored
     /// it as well.
     Stored {
-        /// How the message was stored. It is stored in each case.
+        /// How durably the message was stored. Every status means that it was stored.
         status: SendStatus,
         /// The location of the message.
         location: MessageLocation,
     },
-    /// No broker has stored the message: all attempts with an unknown outcome were refused. This is the latest such
-    /// response.
+    /// No broker stored the message: every attempt with an unknown outcome turned out to be refused. The fields describe the last refusal.
     Refused {
         /// The name of the broker, as an [`Excerpt`].
         broker: Arc<str>,
         /// The status.
         code: Code,
-        /// An [`Excerpt`] of the broker's text.
+        /// An [`Excerpt`] of the broker's error text.
         remark: Arc<str>,
     },
     /// The outcome remains unknown: a response is missing or inconclusive. Also returned if the outcome was never
@@ -53,19 +54,15 @@ pub enum LateOutcome {
 }
 
 impl SendError {
-    /// Waits up to `window`, from now on, for late responses to the attempts whose certainty is [`Certainty::Unknown`].
-    /// [`Duration::MAX`] means no limit but those below.
+    /// Waits up to `window`, counted from this call, for late responses to the attempts whose certainty is [`Certainty::Unknown`]. With [`Duration::MAX`], only the limits below apply.
     ///
-    /// A slow broker still responds. The connection recognises the response for the transport's `late_window` (60 s),
-    /// or `max_drain` after the connection was retired. The future ends early if no response can come any more: when
-    /// the connection ends, at the latest with the shutdown of the client. The error keeps a response that has come, so
-    /// that later calls return it, too.
+    /// A slow broker may respond after the send has timed out. The connection accepts such a response during the transport's `late_window` (60 s), or for `max_drain` after the connection was retired. The future completes early once no response can arrive: when the connection closes, at the latest when the client shuts down. The error caches a received response, so later calls return it too.
     ///
     /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) queries the brokers instead.
     ///
     /// # Cancel safety
     ///
-    /// The future can be dropped and the method called again. Several calls at the same time all get the outcome.
+    /// This method is cancel safe and can be called again. Concurrent calls all receive the outcome.
     ///
     /// # Examples
     ///
@@ -99,8 +96,7 @@ impl SendError {
         }
     }
 
-    /// Waits for the first late confirmation, and returns the receipt of a send that had waited for it. `None` once none can come.
-    /// Cancel safe.
+    /// Waits for the first late confirmation, and builds a receipt as if the send had waited for it. Returns `None` once no confirmation can arrive. Cancel safe.
     pub(crate) async fn late_receipt(&self) -> Option<SendReceipt> {
         let mut receipts: FuturesUnordered<_> =
             (0..self.attempts().len()).map(|index| late_receipt(&self.0, index)).collect();
@@ -138,7 +134,7 @@ async fn late_receipt(report: &SendReport, index: usize) -> Option<SendReceipt> 
 /// The attempts whose late responses are pending.
 struct PendingOutcomes {
     attempts: Vec<Pin<Box<dyn Future<Output = LateOutcome> + Send>>>,
-    /// The combined outcome of the attempts that have ended.
+    /// The combined outcome of the attempts that have resolved so far.
     combined: Option<LateOutcome>,
 }
 
@@ -158,7 +154,7 @@ impl PendingOutcomes {
     }
 }
 
-/// Combines outcomes: `Stored` if one of them is, `Refused` if all are.
+/// Combines two outcomes: `Stored` if either is stored, `Refused` if both are refused, otherwise `NotSettled`.
 fn combine(before: Option<LateOutcome>, outcome: LateOutcome) -> LateOutcome {
     match (before, outcome) {
         (None, outcome) => outcome,

@@ -24,7 +24,7 @@ impl MessageLocation {
         }
     }
 
-    /// The location of message `index` of a batch, if `self` is that of the batch. Its message id lists those of all messages.
+    /// Derives the location of message `index` from the location of its batch, whose offset message id is a comma-separated list with one id per message.
     #[inline]
     pub(crate) fn of_message(&self, index: usize) -> Self {
         let ids = &self.offset_message_id;
@@ -64,7 +64,7 @@ impl MessageLocation {
     }
 }
 
-/// That of an id with an IPv4 address.
+/// The length of an offset message id that contains an IPv4 address.
 const USUAL_ID_LENGTH: usize = 32;
 
 impl fmt::Debug for MessageLocation {
@@ -91,7 +91,7 @@ impl StoredCopy {
         &self.location
     }
 
-    /// When the broker stored the copy, by the broker's clock, in milliseconds.
+    /// When the broker stored the copy, by the broker's clock, with millisecond precision.
     #[must_use]
     pub const fn stored_at(&self) -> SystemTime {
         self.stored_at

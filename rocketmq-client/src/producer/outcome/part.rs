@@ -1,4 +1,4 @@
-//! One message of a batch that has ended.
+//! One message's share of a finished batch.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::message::UniqueKey;
 
-/// One message of a batch that has ended.
+/// The per-message data needed to derive a message's receipt or error from its batch's result.
 pub(crate) struct BatchPart {
     /// The position in the batch.
     pub(crate) index: usize,
@@ -15,9 +15,9 @@ pub(crate) struct BatchPart {
     /// The size of the body.
     pub(crate) bytes: usize,
     pub(crate) budget: Duration,
-    /// The start of the send of this message.
+    /// When this message's send started.
     pub(crate) began: Instant,
-    /// When the batch was complete, and its send began.
+    /// When the batch stopped collecting messages and its send started.
     pub(crate) batch_began: Instant,
 }
 

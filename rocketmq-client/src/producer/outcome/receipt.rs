@@ -14,7 +14,7 @@ use crate::{
     protocol::produce::send::{ExtraFields, SendStatus},
 };
 
-/// The part that both receipts have.
+/// The fields that all receipt types share.
 #[derive(Clone, Debug)]
 pub(crate) struct ReceiptDetails {
     pub(crate) message_id: UniqueKey,
@@ -28,7 +28,7 @@ pub(crate) struct ReceiptDetails {
 pub(crate) trait Receipt {
     fn details(&self) -> &ReceiptDetails;
 
-    /// The receipt of the broker, with the ids of the messages. `None` for a one-way message.
+    /// The broker's confirmation and the message ids. `None` for a one-way message.
     fn stored(&self) -> Option<(&SendReceipt, &[UniqueKey])> {
         None
     }
@@ -70,7 +70,7 @@ pub struct SendReceipt {
 }
 
 impl SendReceipt {
-    /// The receipt for one message, if `self` is that for its batch.
+    /// Derives one message's receipt from the receipt of its batch.
     #[inline]
     pub(crate) fn of_message(&self, part: &BatchPart) -> Self {
         let sent = ReceiptDetails {
@@ -84,14 +84,13 @@ impl SendReceipt {
         Self { sent, status: self.status, location, extra: self.extra.clone() }
     }
 
-    /// How the message was stored. It is stored in each case.
+    /// How durably the message was stored. Every status means that it was stored.
     #[must_use]
     pub const fn status(&self) -> SendStatus {
         self.status
     }
 
-    /// The id that the client gave the message, the same in all attempts: 32 hexadecimal digits. [`MessageId`](crate::MessageId) has
-    /// their meaning.
+    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts. [`MessageId`](crate::MessageId) describes the format.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.sent.message_id.as_str()
@@ -127,8 +126,7 @@ impl SendReceipt {
         self.location.queue_offset()
     }
 
-    /// The handle with which a delayed message can be [recalled](crate::Producer::recall) until it is delivered. `None` if the message has no
-    /// delay or one by level, and from brokers before version 5.3.2.
+    /// The handle for [recalling](crate::Producer::recall) a delayed message before it is delivered. `None` if the message has no delay or uses a delay level, or if the broker is older than 5.3.2.
     #[must_use]
     pub fn recall_handle(&self) -> Option<&str> {
         self.extra.as_ref()?.recall_handle.as_deref()
@@ -142,8 +140,7 @@ impl SendReceipt {
         self.sent.may_have_duplicate
     }
 
-    /// The attempts, including failed ones. The last one stored the message, also if others began after it. Of more than
-    /// sixteen attempts, the first eight and the last eight.
+    /// The attempts, including failed ones. The confirmed attempt is listed last, even if hedged attempts started after it. If there were more than sixteen, only the first eight and the last eight are listed.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.sent.attempts.as_slice()
@@ -162,7 +159,7 @@ impl SendReceipt {
         self.sent.clock.elapsed()
     }
 
-    /// The budget of the send. [`Duration::MAX`] means no limit.
+    /// The send's time budget. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn budget(&self) -> Duration {
         self.sent.budget
@@ -177,7 +174,7 @@ pub struct OnewayReceipt {
 }
 
 impl OnewayReceipt {
-    /// The id that the client gave the message: 32 hexadecimal digits.
+    /// The client-generated message id: 32 hexadecimal digits.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.sent.message_id.as_str()
@@ -201,14 +198,14 @@ impl OnewayReceipt {
         &self.sent.clock
     }
 
-    /// The budget of the send. [`Duration::MAX`] means no limit.
+    /// The send's time budget. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn budget(&self) -> Duration {
         self.sent.budget
     }
 }
 
-/// The receipt for a batch that a broker has stored. Its messages are in one queue, one after the other.
+/// The receipt for a stored batch. Its messages are stored consecutively in one queue.
 #[derive(Clone, Debug)]
 pub struct BatchReceipt {
     pub(crate) receipt: SendReceipt,
@@ -216,13 +213,13 @@ pub struct BatchReceipt {
 }
 
 impl BatchReceipt {
-    /// How the messages were stored. They are stored in each case.
+    /// How durably the messages were stored. Every status means that they were stored.
     #[must_use]
     pub const fn status(&self) -> SendStatus {
         self.receipt.status
     }
 
-    /// The ids that the client gave the messages, in their order.
+    /// The client-generated message ids, in batch order.
     pub fn message_ids(&self) -> impl ExactSizeIterator<Item = &str> {
         self.keys.iter().map(UniqueKey::as_str)
     }

@@ -1,9 +1,8 @@
-//! The limit on the requests of one send.
+//! Enforces the `attempts` limit of one send.
 
 use super::retry::{Decision, RetryAfter};
 
-/// Counts each attempt from its beginning, so that hedged ones cannot exceed the limit together. An attempt
-/// that turns out not to count is refunded when it ends.
+/// Charges each attempt when it starts, so that hedged attempts cannot exceed the limit together. An attempt that turns out not to count is refunded when it fails.
 #[derive(Debug)]
 pub(crate) struct AttemptBudget {
     /// The limit that the application has set, or zero after a failure that is final.
@@ -24,13 +23,13 @@ impl AttemptBudget {
         self.spent += 1;
     }
 
-    /// Refunds a failed attempt unless it counts as a request. While only waiting can help, a send that may
-    /// retry lasts until its deadline: for the restart of a broker, for its quota, or until it is less busy.
+    /// Refunds a failed attempt unless it counts as a request. Failures that only waiting can fix (a restarting, throttling or busy broker) are refunded, so that the send can retry until its deadline.
     pub(crate) fn settle(&mut self, decision: Decision) {
         let counts = match decision {
             Decision::Resend | Decision::GiveWay => false,
             Decision::Next(RetryAfter::Backoff(_) | RetryAfter::Withdrawn) => false,
             Decision::Next(RetryAfter::FailedDial | RetryAfter::PermanentFailure | RetryAfter::Throttled) => {
+                // A limit of 1 means that the application wants no retries of any kind.
                 self.limit == Some(1)
             }
             Decision::Next(RetryAfter::Busy) => self.limit.is_some(),
@@ -50,5 +49,5 @@ impl AttemptBudget {
     }
 }
 
-/// The maximum number of requests of a send, besides those that busy brokers refuse.
+/// The default number of requests per send, not counting those that busy brokers refuse.
 const DEFAULT_ATTEMPTS: u32 = 3;

@@ -7,7 +7,7 @@ use rocketmq_transport::RequestDeadline;
 use super::retry::{Duplicates, WhenUnreachable};
 use crate::message::queue::MessageQueue;
 
-/// The options of one send. They take precedence over the settings of the producer.
+/// Options for a single send, which override the producer's settings.
 ///
 /// # Examples
 ///
@@ -26,15 +26,15 @@ use crate::message::queue::MessageQueue;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SendOptions {
-    /// The deadline of the whole send. Default: the producer's `timeout` after the start of the send.
+    /// The deadline of the whole send. Default: the producer's `timeout`, counted from the start of the send.
     pub deadline: Option<RequestDeadline>,
-    /// The queue. The message is then sent to the broker of this queue only. Default: the next queue in turn.
+    /// The queue to send to. The send then never fails over to another broker. Default: the queue of the message's lite topic or sharding key, or else the next queue in round-robin order.
     pub queue: Option<MessageQueue>,
-    /// Whether the send may be repeated if its outcome is unknown. Default: the producer's setting.
+    /// Whether the send may be retried or hedged while its outcome is unknown. Default: the producer's setting.
     pub duplicates: Option<Duplicates>,
     /// The maximum number of requests. Default: the producer's setting.
     pub attempts: Option<NonZeroU32>,
-    /// How long an attempt runs alone, before a further one may begin. Default: the producer's setting.
+    /// How long an attempt may run before it is [hedged](crate::ProducerBuilder::attempt_timeout). Default: the producer's setting.
     pub attempt_timeout: Option<Duration>,
     /// What the send does if no broker accepts connections. Default: the producer's setting.
     pub when_unreachable: Option<WhenUnreachable>,

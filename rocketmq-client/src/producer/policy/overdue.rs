@@ -1,32 +1,32 @@
-//! The decision about an attempt that takes long. Pure.
+//! Decides whether to wait for, withdraw or hedge a slow attempt. `send/live.rs` calls this pure function at intervals and acts on the verdict.
 
 use std::time::Duration;
 
-/// What is known of the latest attempt of a send.
+/// The state of a send's latest attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overdue {
     pub(crate) progress: Progress,
-    /// The time since it began.
+    /// The time since the attempt started.
     pub(crate) waited: Duration,
-    /// Whether a further attempt is allowed, and a broker for it is not known to be just as slow.
+    /// Whether another attempt is allowed, and could go to a broker that is not known to be just as slow.
     pub(crate) has_faster_broker: bool,
 }
 
-/// How far an attempt has come.
+/// How far an attempt has progressed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Progress {
-    /// No byte has left.
+    /// No byte has been written.
     Queued {
-        /// How long it has waited for the writer.
+        /// How long the request has waited for the connection's writer.
         in_stage: Duration,
-        /// After this time it moves to a faster broker.
+        /// The age at which the attempt moves to a faster broker.
         start_within: Duration,
-        /// After this time it lets younger requests go first.
+        /// The age at which the attempt gives way to newer requests (load shedding).
         patience: Duration,
     },
     /// The broker may have the message.
     Started {
-        /// How long the attempt runs alone, by its plan. Until the deadline, if it must not be hedged.
+        /// The age at which the attempt may be hedged. If it must not be, this lasts until the deadline.
         alone: Duration,
         /// The time since the socket last accepted some of its bytes.
         quiet: Duration,
@@ -37,11 +37,11 @@ pub(crate) enum Progress {
 pub(crate) enum Verdict {
     /// Decide again after this time.
     Wait(Duration),
-    /// Take the attempt back, and begin one at the faster broker.
+    /// Withdraw the attempt, and start a new one at the faster broker.
     Withdraw,
-    /// Take it back, so that younger sends go first.
+    /// Withdraw the attempt, so that newer sends go first.
     GiveWay,
-    /// Begin a further attempt beside it.
+    /// Keep the attempt running, and send a hedged request to the faster broker.
     Hedge,
 }
 
@@ -49,7 +49,7 @@ impl Overdue {
     pub(crate) fn verdict(&self) -> Verdict {
         let interval = review_interval(self.waited);
         let (verdict, due_in) = match self.progress {
-            // The time went into its dial or its signature, and the writer has not had its turn yet.
+            // The time was spent dialling or signing, and the writer has not had a chance to run yet.
             Progress::Queued { in_stage, .. } if in_stage < interval => return Verdict::Wait(interval),
             Progress::Queued { start_within, patience, .. }
                 if self.has_faster_broker && start_within <= patience =>
@@ -58,7 +58,7 @@ impl Overdue {
             }
             Progress::Queued { patience, .. } => (Verdict::GiveWay, patience.saturating_sub(self.waited)),
             Progress::Started { alone, quiet } => {
-                // A hedge would compete with a write in progress. After it, the broker gets time to respond.
+                // A hedged request would compete with a write in progress. After the write, give the broker time to respond.
                 let due_in = alone.saturating_sub(self.waited).max((alone / 4).saturating_sub(quiet));
                 (if self.has_faster_broker { Verdict::Hedge } else { Verdict::Wait(interval) }, due_in)
             }
@@ -67,8 +67,7 @@ impl Overdue {
     }
 }
 
-/// The time between two decisions about an attempt that has `waited`. With any budget, its second half has about a
-/// dozen.
+/// The time until the next review of an attempt that has `waited` this long. The interval grows with the wait, so the second half of any budget contains about a dozen reviews.
 pub(crate) fn review_interval(waited: Duration) -> Duration {
     (waited / 16).max(Duration::from_millis(1))
 }

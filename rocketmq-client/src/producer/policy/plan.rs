@@ -1,4 +1,4 @@
-//! When a further attempt may begin.
+//! When an attempt may be withdrawn or hedged, and how much time a retry needs.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::retry::Duplicates;
 use crate::cluster::load_shedding;
 
-/// Whether another broker could take another attempt after this one.
+/// Whether another broker is available for a retry or a hedged request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Alternative {
     Available,
@@ -16,8 +16,7 @@ pub(crate) enum Alternative {
     Unavailable,
 }
 
-/// When a further attempt may begin, counted from the beginning of this one. If none may, both times are all that
-/// remained of the budget.
+/// When an attempt may be withdrawn or hedged, counted from its start. If no other attempt is possible, both times equal the send's remaining time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptPlan {
     start_within: Duration,
@@ -25,10 +24,9 @@ pub struct AttemptPlan {
 }
 
 impl AttemptPlan {
-    /// Divides the time that remains until `deadline` at `now`.
+    /// Plans an attempt that starts at `now`.
     ///
-    /// If another attempt may follow, it replaces this one after half of the time if that has not started, and joins it
-    /// after two thirds if it has. `limit` may shorten both. Where duplicates are forbidden, none joins it.
+    /// If another broker is available, an unwritten attempt may be withdrawn after half of the remaining time, and a written one may be hedged after two thirds. That leaves the other broker time to respond. `limit` caps both times. An attempt is never hedged if duplicates are forbidden.
     #[inline]
     pub(crate) fn new(
         deadline: RequestDeadline,
@@ -50,34 +48,34 @@ impl AttemptPlan {
         }
     }
 
-    /// The time after which an attempt without a written byte may be withdrawn in favour of another broker.
-    /// [`Duration::MAX`] means no limit.
+    /// The time after which the attempt may be withdrawn in favour of another broker, if none of its bytes has been written. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn start_within(&self) -> Duration {
         self.start_within
     }
 
-    /// The time after which a further attempt may begin beside this one, which continues until the deadline of the
-    /// send. [`Duration::MAX`] means no limit.
+    /// The time after which the attempt may be hedged. The attempt itself continues until the send's deadline. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn end_within(&self) -> Duration {
         self.end_within
     }
 }
 
-/// Whether an attempt after the first may begin if this time remains.
+/// Whether `remaining` is enough time for a retry or a hedged request.
 pub(crate) fn is_worth_starting(remaining: Duration) -> bool {
     remaining >= MIN_REMAINING
 }
 
-/// The latest start after `now` of an attempt after the first.
+/// The latest instant at which a retry may start, but not before `now`.
 pub(crate) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
     now + deadline.remaining(now).saturating_sub(MIN_REMAINING)
 }
 
-/// The minimum time for an attempt after the first.
+/// The time that must remain for a retry or a hedged request to start. With less, the request would probably time out with an unknown outcome.
+///
+/// This must be at least the load shedding margin. Load shedding fails a request once only that margin is left, and `batch/request.rs` retries the batch's newer messages only if no more than this time remains.
 pub(crate) const MIN_REMAINING: Duration = load_shedding::MIN_MARGIN;
-/// The time that the attempts of a send without a deadline share.
+/// Stands in for the remaining time of a send without a deadline, so that it can still be hedged.
 const SHARED_WITHOUT_DEADLINE: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The queue for a sharding key or a lite topic.
+//! Maps a sharding key or a lite topic to a queue.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -11,8 +11,7 @@ use crate::{
     protocol::java_hash::java_hash,
 };
 
-/// Selects the same queue for a [sharding key](crate::Message::with_sharding_key) as another client does. All producers of a topic have to
-/// agree on that, or a key loses its order.
+/// The algorithm that maps a [sharding key](crate::Message::with_sharding_key) to a queue. Each variant matches another client. All producers of a topic must use the same algorithm, or messages with the same key lose their order.
 ///
 /// # Examples
 ///
@@ -29,19 +28,17 @@ pub enum QueueSelector {
     /// Java's `SelectMessageQueueByHash` with a `String`. The default.
     #[default]
     JavaString,
-    /// The same with an `Integer`, a `Short` or a `Byte`. The key must be a decimal `i32`.
+    /// Java's `SelectMessageQueueByHash` with an `Integer`, a `Short` or a `Byte`. The key must be a decimal `i32`.
     JavaInteger,
-    /// The same with a `Long`. The key must be a decimal `i64`.
+    /// Java's `SelectMessageQueueByHash` with a `Long`. The key must be a decimal `i64`.
     JavaLong,
-    /// `NewHashQueueSelector` of Apache's Go client 2.1.2, on a machine with 64 bits.
+    /// `NewHashQueueSelector` of Apache's Go client 2.1.2, on a 64-bit machine.
     ///
-    /// Go takes the brokers in the order of the name server's response. It has another order if several producers share an instance name in one
-    /// process, as they do by default, and may have with more than 12 brokers. This selector does not follow it then.
+    /// The Go client orders brokers as in the name server's response. Its order differs if several producers in one process share an instance name, as they do by default, and may differ with more than 12 brokers. This selector does not match it in those cases.
     Go,
-    /// The same since Go's commit da20ee7 of 25 September 2023, which sorts the brokers by name. In `go.mod`, that is a version after `v2.1.2`
-    /// with that date or a later one. With one broker it equals [`Go`](Self::Go).
+    /// Go's `NewHashQueueSelector` since commit da20ee7 of 25 September 2023, which sorts the brokers by name. In `go.mod`, that is a version after `v2.1.2` with that date or a later one. With a single broker, this equals [`Go`](Self::Go).
     GoSorted,
-    /// The jump consistent hash by which Apache's proxy places the ordered messages of gRPC producers. The key is their message group.
+    /// The jump consistent hash that Apache's proxy uses for ordered messages from gRPC producers. The key is their message group.
     JumpHash,
 }
 
@@ -63,7 +60,7 @@ impl KeyRouting {
         message: &Message,
     ) -> Result<Option<MessageQueue>, MessageError> {
         match (message.property(LITE_TOPIC), message.sharding_key()) {
-            // Only the broker of this queue keeps the subscriptions to that name.
+            // Only this queue's broker holds the subscriptions to the lite topic.
             (Some(name), _) => Self::Selector(QueueSelector::JumpHash).queue_of_key(route, name).map(Some),
             (None, Some(key)) => self.queue_of_key(route, key).map(Some),
             (None, None) => Ok(None),
@@ -108,7 +105,7 @@ const fn long_hash(number: i64) -> i32 {
     i32::from_be_bytes([a, b, c, d]) ^ i32::from_be_bytes([e, f, g, h])
 }
 
-/// An index below `buckets`, by Lamping and Veach's jump consistent hash. It has the arithmetic of Guava's `consistentHash`, which brokers use.
+/// Lamping and Veach's jump consistent hash, which returns an index below `buckets`. The arithmetic matches Guava's `consistentHash`, which brokers use.
 fn jump_hash(hash_code: i32, buckets: u64) -> i32 {
     let buckets = i32::try_from(buckets).unwrap_or(i32::MAX);
     let (mut state, mut index) = (i64::from(hash_code).cast_unsigned(), 0);
@@ -123,7 +120,7 @@ fn jump_hash(hash_code: i32, buckets: u64) -> i32 {
     }
 }
 
-/// FNV-1a with 32 bits.
+/// The 32-bit FNV-1a hash.
 fn fnv_1a(key: &str) -> u32 {
     key.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }

@@ -1,4 +1,4 @@
-//! The decision after a failed attempt. Pure.
+//! The retry policy: classifies a failed attempt and calculates backoffs. `send/retries.rs` holds the state and does the waiting.
 
 use std::time::Duration;
 
@@ -12,39 +12,34 @@ use crate::{
     runtime::time::exponential,
 };
 
-/// Whether a send may be repeated if its outcome is unknown. If the first attempt was stored after all, the message is
-/// stored twice.
+/// Whether a send may be retried or hedged while the outcome of an attempt is unknown. If both attempts succeed, the message is stored twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Duplicates {
-    /// The send may be repeated: the message is stored at least once. This is what users of RocketMQ expect.
+    /// The send may be retried or hedged, so the message is stored at least once. This is RocketMQ's usual behaviour.
     #[default]
     Allow,
-    /// The send is not repeated: the message is stored at most once. After the first byte of a request was written,
-    /// another attempt follows only if the broker certainly has not stored the message.
+    /// The message is stored at most once. Once a request's first byte has been written, the send is retried only if the broker has certainly not stored the message.
     Forbid,
 }
 
-/// What a send does if every broker that could take the message refuses the connection, or did so recently and is not dialled again
-/// yet. The same holds for name servers, if the send has no route.
+/// What a send does when every eligible broker refuses connections, or is still in backoff after a failed dial. The setting also applies to name servers while the send has no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WhenUnreachable {
-    /// It dials again, with pauses, until its budget ends. So it survives the restart of the only broker.
+    /// Redial with backoff until the deadline, so that the send survives a restart of the only broker.
     #[default]
     Wait,
-    /// It fails at once, so that a service can refuse work that it could not finish. A lookup of the route that is in progress may take
-    /// up to 400 ms, because the brokers may have moved. Later sends dial again, after pauses of at most the transport's
-    /// [`max_backoff`](rocketmq_transport::TransportConfig::max_backoff).
+    /// Fail fast, so that a service can refuse work that it could not finish. The send still waits up to 400 ms for a route lookup in progress, because the brokers may have moved. Later sends redial after a backoff of at most the transport's [`max_backoff`](rocketmq_transport::TransportConfig::max_backoff).
     Fail,
 }
 
 /// The decision after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// An attempt at another broker. If there is none, at the same broker, as [`RetryAfter`] allows.
+    /// Retry at another broker. If there is none, retry at the same broker when [`RetryAfter`] allows it.
     Next(RetryAfter),
-    /// The attempt is made again as if it had not failed: on a new connection, or with a corrected request.
+    /// Resend without counting a failure, on a new connection or with a corrected request.
     Resend,
-    /// The attempt was withdrawn in favour of younger sends, and is made again if the overload allows it.
+    /// Load shedding withdrew the attempt in favour of newer sends. Retry if the overload eases in time.
     GiveWay,
     /// No further attempt.
     Stop,
@@ -53,23 +48,23 @@ pub(crate) enum Decision {
 /// When the broker of a failed attempt may be used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryAfter {
-    /// At once.
+    /// Immediately.
     Now,
-    /// At once. The attempt was taken back before its first byte, so the broker got no request.
+    /// Immediately. The attempt was withdrawn before its first byte, so the broker received no request.
     Withdrawn,
-    /// At the end of the transport's back-off, which still lasts this long. The attempt did not reach a dial.
+    /// When the transport's backoff expires, after this duration. The attempt did not dial.
     Backoff(Duration),
-    /// After a pause that grows with each failed dial.
+    /// After a backoff that grows with each failed dial.
     FailedDial,
-    /// After the backoff of the send, because the broker is not responsible, or a limit of the client is reached.
+    /// After the send's backoff. The broker is not responsible for the message, or a client-side limit was reached.
     Overload,
-    /// After that backoff, because the broker takes no messages at present.
+    /// After the send's backoff. The broker is currently not accepting messages.
     Busy,
-    /// After that backoff, in which no untried broker is asked either: a hosted service has one quota for all.
+    /// After the send's backoff, which also delays untried brokers: a hosted service has one quota for all of them.
     Throttled,
     /// Not within this send: the broker may have the message, and its connection is alive.
     Never,
-    /// Not within this send: no such request succeeds at the broker until a certificate, a setting or its version is changed.
+    /// Not within this send: the request cannot succeed until a certificate, a setting or the broker's version changes.
     PermanentFailure,
 }
 
@@ -82,11 +77,11 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         SendErrorKind::Answer { code: code::FLOW_CONTROL, .. } => Decision::Next(RetryAfter::Throttled),
         SendErrorKind::Answer { code, remark } if is_busy(*code, remark) => Decision::Next(RetryAfter::Busy),
         SendErrorKind::Answer { code, remark } => after_status(StatusClass::of(*code, remark), duplicates),
-        // The send only goes on after one that had not reached a connection.
+        // A send continues after a superseded attempt only if that attempt had not reached a connection.
         SendErrorKind::Superseded => Decision::Next(RetryAfter::Withdrawn),
         // Another broker may be newer.
         SendErrorKind::Unsupported(_) => Decision::Next(RetryAfter::PermanentFailure),
-        // The broker has the message, so another attempt would store it twice. No attempt fails with the other kinds.
+        // After an unreadable response, the broker has the message, so a retry would store it twice. No attempt fails with the other kinds.
         SendErrorKind::UnreadableAnswer(_)
         | SendErrorKind::InvalidMessage(_)
         | SendErrorKind::DeadlineExpired
@@ -137,7 +132,7 @@ fn after_transport_error(
     }
 }
 
-/// Whether a status says that the broker takes no messages at present, which may pass by itself.
+/// Whether a status means that the broker is temporarily not accepting messages.
 pub(crate) fn is_busy(code: Code, remark: &str) -> bool {
     matches!(code, Code::GO_AWAY | code::SERVICE_NOT_AVAILABLE)
         || StatusClass::of(code, remark) == StatusClass::Unavailable
@@ -146,7 +141,7 @@ pub(crate) fn is_busy(code: Code, remark: &str) -> bool {
 pub(crate) fn is_withdrawn(error: &TransportError) -> bool {
     match error.kind() {
         TransportErrorKind::NotStarted => error.stage() == Stage::BeforeWrite,
-        // The younger messages of a batch can still be retried.
+        // Nothing was sent, so a batch's messages with later deadlines can still be retried.
         TransportErrorKind::DeadlineExpired => error.certainty() == Certainty::NotSent,
         _ => false,
     }
@@ -183,31 +178,29 @@ pub(crate) fn is_misdirected(failure: &SendErrorKind) -> bool {
         if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
-/// The pauses before a broker is used again.
+/// The backoff before a broker is retried.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryPauses {
-    /// The transport's pause after a first failed dial.
+    /// The transport's backoff after the first failed dial.
     pub(crate) min_dial: Duration,
-    /// The transport's longest pause.
+    /// The transport's maximum backoff.
     pub(crate) max_dial: Duration,
 }
 
 impl RetryPauses {
-    /// The pause after the `nth` failed dial (from 1). The transport never pauses longer.
+    /// The backoff after the `nth` failed dial (from 1). The transport's own backoff is never longer.
     pub(crate) fn after_dial(&self, nth: u32) -> Duration {
         exponential(self.min_dial, nth).min(self.max_dial)
     }
 
-    /// The pause after the `nth` response of an overloaded broker (from 1). It doubles each time, and is shortened by
-    /// up to half at random.
+    /// The backoff after the `nth` refusal by an overloaded broker (from 1). It doubles each time, and jitter shortens it by up to half.
     pub(crate) fn after_overload(&self, nth: u32) -> Duration {
         let longest = exponential(MIN_OVERLOAD_PAUSE, nth).min(MAX_OVERLOAD_PAUSE);
         with_jitter(longest)
     }
 }
 
-/// The longest pause after a refusal for a send with this `budget`, with jitter. Later messages of its key wait behind it,
-/// so it must not sleep through most of their time.
+/// The maximum backoff after a refusal for a send with this `budget`, with jitter. Later messages with the same key wait behind the send, so it must not sleep through most of their time.
 pub(crate) fn max_pause(budget: Duration) -> Duration {
     with_jitter((budget / 5).max(Duration::from_secs(1)))
 }

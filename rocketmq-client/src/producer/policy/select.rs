@@ -1,4 +1,6 @@
-//! Choosing the queue for an attempt. Pure.
+//! Chooses the broker and the queue for an attempt, without I/O. Called by `send/routing.rs`.
+//!
+//! A send's *turn* is its value of the topic's round-robin counter.
 
 use std::{iter, time::Duration};
 
@@ -69,13 +71,13 @@ impl TriedBrokers {
                 tried.failed_dials += 1;
                 Some(now + backoff.after_dial(tried.failed_dials))
             }
-            // The backoff after a refusal belongs to the whole send.
+            // `Retries` applies one backoff to the whole send after a refusal.
             RetryAfter::Overload | RetryAfter::Busy | RetryAfter::Throttled => Some(now),
             RetryAfter::Never | RetryAfter::PermanentFailure => None,
         };
     }
 
-    /// Makes the brokers usable again that were excluded for the rest of the send.
+    /// Makes brokers that were excluded for the rest of the send usable again.
     pub(crate) fn readmit(&mut self) {
         self.0.retain(|tried| tried.ready_at.is_some());
     }
@@ -98,16 +100,16 @@ impl TriedBrokers {
 
     /// Picks a queue for a send that has taken `turn`. `None` if no broker may be used any more. The order is:
     ///
-    /// 1. a broker that was not tried: the one for `turn`, then the others, and by their health;
-    /// 2. a broker that was tried, may be used again and is not unreachable, by the time at which it may be used;
-    /// 3. an unreachable broker, in the same order.
+    /// 1. untried brokers, by health, starting with the broker for `turn`;
+    /// 2. tried brokers that may be retried, by the end of their backoff;
+    /// 3. unreachable brokers, in the same order.
     ///
     /// All attempts of a send share its turn. If each took its own, every send could begin with a broker that is down.
     pub(crate) fn pick(&self, route: &PublishRoute, turn: u64, health: &RouteHealth) -> Option<Pick> {
         self.pick_among(route, turn, health, |_| true)
     }
 
-    /// The same among the brokers whose index `is_candidate`.
+    /// Like [`pick`](Self::pick), but considers only the brokers whose index satisfies `is_candidate`.
     pub(crate) fn pick_among(
         &self,
         route: &PublishRoute,
@@ -158,7 +160,7 @@ impl TriedBrokers {
         if exists { Alternative::Available } else { Alternative::Unavailable }
     }
 
-    /// Whether all of `brokers` that may still be used have refused the last connection.
+    /// Whether every usable broker in `brokers` refused its last connection.
     pub(crate) fn are_unreachable<'r>(&self, brokers: impl IntoIterator<Item = &'r PublishBroker>) -> bool {
         let mut usable = brokers.into_iter().filter(|broker| self.is_usable(broker));
         usable.all(|broker| self.find(broker).is_some_and(|tried| tried.is_unreachable))
@@ -183,8 +185,7 @@ impl TriedBroker {
     }
 }
 
-/// The indexes of `count` brokers: `first`, then the others in a circle that begins one further in each `round`. So the
-/// messages that one broker cannot take are distributed over all others.
+/// The indexes of `count` brokers: `first`, then the others, rotated by one position per `round`. This spreads the messages that one broker cannot take over all the others.
 fn rotation(count: usize, first: usize, round: u64) -> impl Iterator<Item = usize> {
     let others = count - 1;
     let start = usize::try_from(round % others.max(1) as u64).unwrap_or(0);
@@ -192,8 +193,7 @@ fn rotation(count: usize, first: usize, round: u64) -> impl Iterator<Item = usiz
     iter::once(0).chain(others).map(move |offset| (first + offset) % count)
 }
 
-/// The minimum pause for a back-off. It may have ended by now, and without a pause the send would be in a busy loop
-/// until the clock advances.
+/// The minimum wait for a transport backoff. Its remaining time may be zero, and the send would then spin until the clock advances.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Why a request has no reply.
+//! The errors of request-reply calls.
 
 use std::{fmt, sync::Arc};
 
@@ -12,26 +12,23 @@ use crate::{
     protocol::{operation::Operation, produce::send::SendRequest},
 };
 
-/// Why [`Producer::request`](crate::Producer::request) has returned no reply. Cheap to clone.
+/// Why [`Producer::request`](crate::Producer::request) failed. Cheap to clone.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No broker has confirmed that it has stored the request, and no reply came. [`SendError::certainty`] says whether a
-    /// broker may have stored it all the same.
+    /// No broker confirmed the request, and no reply arrived. [`SendError::certainty`] says whether a broker may have stored the request anyway.
     #[error(transparent)]
     Send(#[from] SendError),
-    /// A broker has stored the request, and no reply came by the deadline or the shutdown of the producer. A consumer may have
-    /// processed the request.
+    /// A broker stored the request, but no reply arrived before the deadline or the producer's shutdown. A consumer may have processed the request.
     #[error("{} {}", Self::CODE_IDS[0], .0)]
     NoReply(MissingReply),
-    /// The reply came, and cannot be read.
+    /// A reply arrived, but could not be decoded.
     #[error("{} the reply cannot be read", Self::CODE_IDS[1])]
     CorruptReply(#[source] CorruptMessage),
 }
 
 impl RequestError {
-    /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others are those
-    /// of [`SendErrorKind`](crate::SendErrorKind).
+    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return the codes of [`SendErrorKind`](crate::SendErrorKind).
     pub const CODE_IDS: [&'static str; 2] = ["RMQ-C13", "RMQ-C14"];
 
     /// The stable identifier of the failure, as in `docs/errors.md`.
@@ -53,7 +50,7 @@ impl RequestError {
         }
     }
 
-    /// The stage in which the send ended, or [`Stage::AwaitingResponse`] if the request is stored.
+    /// The stage in which the send failed, or [`Stage::AwaitingResponse`] if the request was stored.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -63,7 +60,7 @@ impl RequestError {
     }
 }
 
-/// A request that a broker has stored, and that had no reply in time.
+/// A request that a broker stored, but whose reply did not arrive in time.
 #[derive(Clone)]
 pub struct MissingReply(Arc<SendReceipt>);
 
@@ -74,9 +71,9 @@ impl fmt::Debug for MissingReply {
 }
 
 impl MissingReply {
-    /// For the receipt of the request, whose wait ends now.
+    /// Wraps the request's receipt, and stops its clock now.
     pub(crate) fn new(mut receipt: SendReceipt) -> Self {
-        // The last stage of the send is that in which the reply was awaited.
+        // The wait for the reply counts towards the send's last stage.
         receipt.sent.clock.stop(Instant::now());
         Self(Arc::new(receipt))
     }

@@ -1,4 +1,4 @@
-//! Querying one broker for one message, until the answer is final.
+//! Queries one broker for one message, with retries. `resolve.rs` spawns one query per broker.
 
 use std::{
     sync::Arc,
@@ -24,7 +24,7 @@ pub(super) struct BrokerQuery {
 }
 
 impl BrokerQuery {
-    /// Runs the query. Returns the broker, at the address that was queried last, with the copy that it has, or the error.
+    /// Runs the query. Returns the broker with its most recently queried address, and the result.
     pub(super) async fn run(self) -> (BrokerAddress, Result<Option<StoredCopy>, OperationError>) {
         let Self { query, broker: BrokerAddress { name, peer } } = &self;
         let mut retry = BrokerRetry::new(&query.routes, &query.topic, name, peer.clone(), query.deadline);
@@ -37,7 +37,7 @@ impl BrokerQuery {
         (BrokerAddress { name: name.clone(), peer: retry.peer().clone() }, outcome)
     }
 
-    /// Finds the message among `records`. There may be others, because the broker's index has only the hashes of keys.
+    /// Finds the message among `records`, which may include other messages because the broker indexes only key hashes.
     fn select(&self, records: StoredRecords) -> Result<Option<StoredCopy>, OperationError> {
         let mut unreadable = None;
         for record in records {

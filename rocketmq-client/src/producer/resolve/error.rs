@@ -1,4 +1,4 @@
-//! Why it could not be determined whether a message is stored.
+//! The errors of `Producer::resolve_unknown`.
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -10,10 +10,9 @@ use crate::{
     message::MessageError,
 };
 
-/// It could not be determined whether a message is stored. One pointer wide and cheap to clone.
+/// The error of [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): it is still unknown whether the message was stored. One pointer wide and cheap to clone.
 ///
-/// Its text includes the failure of each broker, so it has no source. [`kind`](Self::kind) returns the failures as
-/// values.
+/// The `Display` output includes each broker's failure, so `source` returns `None`. Use [`kind`](Self::kind) to inspect the failures.
 #[derive(Clone)]
 pub struct ResolveError(Arc<ResolveReport>);
 
@@ -47,31 +46,31 @@ impl ResolveError {
         self.0.kind.code_id()
     }
 
-    /// An [`Excerpt`] of the topic of the message.
+    /// An [`Excerpt`] of the message's topic.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.0.topic
     }
 
-    /// An [`Excerpt`] of the id of the message.
+    /// An [`Excerpt`] of the message id.
     #[must_use]
     pub fn message_id(&self) -> &str {
         &self.0.message_id
     }
 
-    /// The duration of the resolution.
+    /// How long the call took.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.0.elapsed
     }
 
-    /// The budget. [`Duration::MAX`] means no limit.
+    /// The call's time budget. [`Duration::MAX`] means no limit.
     #[must_use]
     pub fn budget(&self) -> Duration {
         self.0.budget
     }
 
-    /// The furthest stage of the failed requests to brokers. [`Stage::Route`] if the call ended before them.
+    /// The furthest stage that a failed query reached, or [`Stage::Route`] if no broker was queried.
     #[must_use]
     pub fn stage(&self) -> Stage {
         let ResolveErrorKind::Unanswered { failures, .. } = self.kind() else { return Stage::Route };
@@ -114,7 +113,7 @@ impl fmt::Display for ResolveError {
     }
 }
 
-/// One line, as `unwrap` prints it. `{:#?}` shows every field.
+/// Prints one line, to keep `unwrap` output short. `{:#?}` shows every field.
 impl fmt::Debug for ResolveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() { fmt::Debug::fmt(&self.0, f) } else { write!(f, "ResolveError({self})") }
@@ -140,19 +139,18 @@ pub enum ResolveErrorKind {
     /// The budget was used up before a broker could be asked.
     #[error("deadline expired")]
     DeadlineExpired {
-        /// The name servers that were asked for the route and had not returned one, each with its error or the time it
-        /// was silent.
+        /// The name servers that had not returned a route, each with its error or the time spent waiting for it.
         name_servers: Vec<PeerFailure>,
     },
     /// No route for the topic was found, so the brokers are unknown.
     #[error("{}", .0.kind())]
     Route(RouteError),
-    /// No broker that has answered has the message, and some have not answered.
+    /// Some brokers could not be queried, and the others did not find the message.
     #[error("{} of {} brokers did not say", failures.len(), failures.len() + not_found.len())]
     Unanswered {
-        /// The brokers that have not answered, in the order in which they failed.
+        /// The brokers whose queries failed, in order of failure.
         failures: Vec<PeerFailure>,
-        /// The names of the brokers that do not know the message, each as an [`Excerpt`].
+        /// The names of the brokers that did not find the message, each as an [`Excerpt`].
         not_found: Vec<Arc<str>>,
     },
     /// The producer was shut down.
@@ -161,8 +159,7 @@ pub enum ResolveErrorKind {
 }
 
 impl ResolveErrorKind {
-    /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others
-    /// are those of a send.
+    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return the codes of a send.
     pub const CODE_IDS: [&'static str; 2] = ["RMQ-C11", "RMQ-C12"];
 
     /// The stable identifier of the kind.
