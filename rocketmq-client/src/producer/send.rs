@@ -1,8 +1,11 @@
-//! Carrying out one send.
+//! Executes one send, with its retries and hedged requests.
 //!
-//! A `spec` describes the send, and `execute` has its whole loop. The other modules are the parts that the
-//! loop uses: the `payload` of the requests, their `routing`, one `attempt`, the `live` attempts of a hedged
-//! send, its `retries`, and the `history` from which the receipt or the error is made.
+//! Start with `execute`, which contains the whole loop over attempts. `single` is the entry point for one message, and `spec` holds the send's immutable parameters. The loop uses:
+//!
+//! - `payload` to validate and encode the message, and `routing` to pick a broker;
+//! - `attempt` to submit a request, and `live` to track concurrent attempts while hedging;
+//! - `retries` to decide what follows a failure;
+//! - `history` to build the receipt or the error.
 
 mod attempt;
 mod exchange;

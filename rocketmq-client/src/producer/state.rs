@@ -29,32 +29,32 @@ use crate::{
 /// The state that all handles of a producer share.
 pub(crate) struct ProducerState {
     pub(super) client: Arc<ClientCore>,
-    /// The producer within its client: its group, and its sends in progress.
+    /// The producer's registration with its client: its group, and its sends in progress.
     pub(super) member: ClientMember,
     pub(super) keys: UniqueKeys,
     pub(super) settings: SendSettings,
     /// Changes each message before it is sent.
     pub(super) before_send: Option<BeforeSend>,
     pub(super) metrics: ProducerMetrics,
-    /// Ends transactions, and decides those for which brokers ask, as long as the producer exists.
+    /// Sends commits and rollbacks, and handles the brokers' transaction checks while the producer exists.
     pub(super) transactions: Arc<TransactionChecker>,
     pub(super) batcher: Batcher,
     /// Whether `send` uses the batcher, as `submit` does.
     pub(super) batches_sends: bool,
-    /// `None` if bodies are sent as they are.
+    /// `None` if compression is off.
     pub(super) compressor: Option<Compressor>,
-    /// `None` if no send waits for others.
+    /// Enforces `max_in_flight`, if it is set.
     pub(super) permits: Option<SendPermits>,
     pub(super) load_shedding: LoadShedding,
     /// The topics whose routes are looked up by [`Producer::start`](crate::Producer::start).
     pub(super) topics: Vec<Arc<str>>,
-    /// Whether the client has only this producer, and ends with it.
+    /// Whether the client belongs to this producer alone, and shuts down with it.
     pub(super) owns_client: bool,
-    /// The shutdown of a producer that does not own its client.
+    /// The shutdown state of a producer that shares its client.
     pub(super) shutdown: Shutdown,
 }
 
-/// A function of the application that changes a message.
+/// The application's `before_send` hook.
 pub(super) type BeforeSend = Arc<dyn Fn(&mut Message) + Send + Sync>;
 
 /// The settings that apply to each send.
@@ -66,7 +66,7 @@ pub(super) struct SendSettings {
     pub(super) when_unreachable: WhenUnreachable,
     pub(super) attempt_timeout: Duration,
     pub(super) max_message_size: usize,
-    /// Whether a delay by time is sent in the property of hosted services.
+    /// Whether time-based delays use the `__STARTDELIVERTIME` property of hosted services.
     pub(super) start_deliver_time: bool,
     pub(super) key_routing: KeyRouting,
     pub(super) backoff: RetryPauses,
@@ -74,7 +74,7 @@ pub(super) struct SendSettings {
 
 impl Drop for ProducerState {
     fn drop(&mut self) {
-        // An owned client ends as well, and with its connections the registration.
+        // An owned client is dropped too, and closing its connections unregisters the group.
         if !self.owns_client {
             self.client.registration.members.leave(&self.member);
         }

@@ -1,7 +1,8 @@
-//! Sending a message in an automatic batch with others.
+//! The path of `Producer::send` with `auto_batch`, called from `send/single.rs`.
 //!
-//! With thousands of callers, the cost of a message is the memory that it touches. So the usual path has a small future without a timer,
-//! and all others are in boxes.
+//! The caller adds its message to the topic's open batch and waits in a [`BatchSlot`], while a [`BatchTask`] sends the batch. Dropping the slot withdraws the message. If the message cannot be batched, or stays alone in its batch, the caller sends it without a task.
+//!
+//! With thousands of callers, a message's cost is dominated by the memory that it touches. The common path therefore has a small future without a timer, and all other paths are boxed.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 
@@ -29,10 +30,10 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// The send of a message with a request of its own.
+/// The future of an unbatched send.
 type BoxedSend<'p> = Pin<Box<dyn Future<Output = Result<SendReceipt, SendError>> + Send + 'p>>;
 
-/// The send of a message by a producer with automatic batches.
+/// A send by a producer with `auto_batch`.
 pub(crate) enum AutoSend<'p> {
     Joined(JoinedSend<'p>),
     Alone(BoxedSend<'p>),
@@ -45,7 +46,7 @@ pub(crate) struct JoinedSend<'p> {
 }
 
 impl<'p> AutoSend<'p> {
-    /// Adds `message` to a batch, if that is possible.
+    /// Adds `message` to a batch if it is eligible, and otherwise prepares an unbatched send.
     pub(crate) fn begin(producer: &'p Arc<ProducerState>, message: Message, options: SendOptions) -> Self {
         let began = Instant::now();
         let deadline =
@@ -84,7 +85,7 @@ impl<'p> AutoSend<'p> {
                 return result;
             }
         }
-        // The first caller starts the task, unless the second one is faster.
+        // The first or the second caller spawns the task, whichever gets here first. The first caller may still be yielding in `try_alone`.
         if send.slot.number <= 1 && send.slot.batch.needs_task() {
             BatchTask::spawn(send.producer, &send.slot.batch, Span::current());
         }
@@ -93,11 +94,11 @@ impl<'p> AutoSend<'p> {
 }
 
 impl JoinedSend<'_> {
-    /// Sends the first message of a batch without a task, unless others join it or it has to wait for a turn.
+    /// Sends a batch's first message without spawning a task. Returns `None` if other messages have joined, or too many of the topic's batches are in flight.
     #[inline(never)]
     fn try_alone(&self) -> Pin<Box<impl Future<Output = Option<Result<SendReceipt, SendError>>>>> {
         Box::pin(async move {
-            // Other callers that are ready join meanwhile.
+            // Let other runnable callers join the batch.
             yield_now().await;
             let (entry, _turn) = self.slot.batch.take_only()?;
             let (spec, mut history) = waited(self.producer, &entry, Attempts::default());
@@ -110,7 +111,7 @@ impl JoinedSend<'_> {
     }
 }
 
-/// The future is in a box, so that those of messages that share a request are small.
+/// Sends a message unbatched. The future is boxed to keep the futures of batched messages small.
 pub(crate) fn send_alone(spec: SendSpec<'_>) -> BoxedSend<'_> {
     boxed(async move { confirmed(&spec, &mut History::new(&spec)).await })
 }

@@ -1,6 +1,8 @@
-//! The task that sends the submitted messages of a queue, one batch after the other.
+//! The task that sends one queue's submitted messages with sharding keys, one batch at a time to preserve their order.
 //!
-//! All of them have the same budget. So a batch ends before any message behind it expires, and these need no timers.
+//! `submit` spawns a [`QueueTask`] when a queue gets its first batch. The task exits when no batch is left.
+//!
+//! All submitted messages have the same timeout. A batch therefore finishes before any message behind it expires, so waiting messages need no timers.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -22,12 +24,12 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends the batches of a queue. If its runtime ends, it moves to that of another caller, or else fails those that are left.
+/// Sends a queue's batches. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else fails the remaining messages.
 pub(crate) struct QueueTask {
     producer: Arc<ProducerState>,
     queue: MessageQueue,
     runtime: runtime::Id,
-    /// Set when the task ends normally. Its drop then leaves the queue alone, since a new task may own it.
+    /// Set when the task exits normally. `Drop` then leaves the queue alone, since a new task may own it.
     has_ended: bool,
 }
 
@@ -39,9 +41,10 @@ impl QueueTask {
 
     async fn run(mut self) {
         loop {
-            // Callers that are ready join meanwhile.
+            // Let runnable callers add their messages first.
             yield_now().await;
             let Some(batch) = self.producer.batcher.first_of(&self.queue) else { break };
+            // This runs once, unless the batch is too large for the broker and has to be sent in parts.
             while let Some(sending) = self.sender(&batch).take() {
                 self.send(sending).await;
             }
@@ -50,7 +53,7 @@ impl QueueTask {
         self.has_ended = true;
     }
 
-    /// Sends messages in one request. If that is rejected, or would be, each key has its own, all at the same time.
+    /// Sends messages in one request. If the broker rejects it, or the topic is known to accept only one key per request, sends one request per key, concurrently.
     async fn send(&self, mut sending: Sending<'_>) {
         if sending.entries.iter().all(|it| it.key() == sending.entries[0].key()) {
             return self.send_one_key(sending).await;
@@ -69,7 +72,7 @@ impl QueueTask {
         join_all(sends).await;
     }
 
-    /// Sends the messages of one key in one request. If that is rejected, one after the other, up to the first that fails.
+    /// Sends one key's messages in one request. If the broker rejects it, sends them one by one until the first failure.
     async fn send_one_key(&self, mut sending: Sending<'_>) {
         let end = sending.request().await;
         if !self.may_split(&end) {
@@ -81,12 +84,13 @@ impl QueueTask {
             let paused = end.result.as_ref().err().map(SendError::pausing_key);
             first.end(end);
             if let Some(paused) = paused {
+                // The remaining messages must not overtake the failed one. They have left the batch, so pausing the key has not failed them.
                 sending.sender.fail_paused(sending.entries.drain(..).map(|entry| (entry, paused.clone())));
             }
         }
     }
 
-    /// Whether a broker has rejected several messages, of which fewer may succeed.
+    /// Whether a broker rejected a request with several messages, so that smaller requests may succeed. Also remembers if the topic requires one key per request.
     fn may_split(&self, end: &BatchEnd) -> bool {
         let may_split = end.keys.len() > 1 && end.is_rejected() && !self.producer.member.is_stopped();
         if may_split && end.result.as_ref().is_err_and(|error| error.kind().requires_key() == Some(true)) {
@@ -102,6 +106,7 @@ impl QueueTask {
 
 impl Drop for QueueTask {
     fn drop(&mut self) {
+        // Only a panic or a runtime shutdown enters this loop. Without another runtime to move to, `finish` fails each remaining batch as interrupted.
         while !self.has_ended
             && let Some(batch) = self.producer.batcher.first_of(&self.queue)
         {

@@ -1,7 +1,6 @@
-//! The request for the messages of a batch, each of which keeps its own deadline.
+//! Sends a batch's messages as one request, while each message keeps its own deadline. Called by the tasks in `ordered.rs` and `unordered.rs`.
 //!
-//! A request ends at the first of these deadlines, so that no message is written too late. The younger messages
-//! then wait for its response. If none can come, they are retried without the expired ones.
+//! The request uses the earliest deadline, so that no message is written too late. If it times out, the newer messages keep waiting for a late response. Once none can arrive, they are retried without the expired messages.
 
 use std::{collections::BTreeSet, future::pending, mem, pin::pin};
 
@@ -27,7 +26,7 @@ use crate::{
 };
 
 impl<'a> Sending<'a> {
-    /// Sends the messages together, and fails those that expire meanwhile. Returns the result of the others.
+    /// Sends the messages together, and fails those that expire meanwhile. Returns the result for the remaining messages, which the caller delivers with `end`.
     pub(super) async fn request(&mut self) -> BatchEnd {
         let BatchSender { producer, batch, .. } = self.sender;
         let began = Instant::now();
@@ -45,7 +44,7 @@ impl<'a> Sending<'a> {
             keep_ids(&mut self.entries, &end.keys);
             span.in_scope(|| self.record_failure(error));
             if spec.deadline.remaining(history.tick()) > MIN_REMAINING {
-                // It has not failed for lack of time, so the failure is that of all messages.
+                // The request did not run out of time, so its failure applies to all messages.
                 return end;
             }
             boxed(self.wait_for_confirmation(error.clone(), &mut end)).await;
@@ -64,12 +63,12 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Gives the messages their ids, and encodes them as one send.
+    /// Assigns message ids, and encodes the messages as one send.
     fn describe(&mut self, now: Instant) -> SendSpec<'a> {
         let BatchSender { producer, queue, .. } = self.sender;
         self.ids = producer.keys.several(self.entries.len(), now);
         for (id, entry) in self.ids.iter_mut().zip(&self.entries) {
-            // A message that was sent before keeps its id, by which a duplicate can be recognised.
+            // A resent message keeps its id, so that consumers can recognise a duplicate.
             if let Some(earlier) = &entry.id {
                 *id = **earlier;
             }
@@ -92,18 +91,17 @@ impl<'a> Sending<'a> {
         let producer = self.sender.producer;
         let has_several_keys = self.entries.iter().any(|entry| entry.key() != self.entries[0].key());
         match error.smaller_batch() {
-            // `end` returns the messages to their batch, from which they are taken in parts of this size.
+            // Too large. `Sending::end` returns the messages to their batch, and the task resends them in parts of this size.
             Some(bytes) if self.entries.len() > 1 => {
                 producer.batcher.size_limit.lower(bytes, producer.member.group())
             }
-            // The batch has only found out the type of its topic, and is sent again key by key.
+            // Not worth a log line: the topic has turned out to be FIFO, and the batch is resent key by key.
             _ if has_several_keys && error.kind().requires_key() == Some(true) => {}
             _ => producer.log_failure(error),
         }
     }
 
-    /// Waits while a late response can come, and fails the messages as they expire.
-    /// Afterwards `end` has the result of those that are left.
+    /// Waits as long as a late response can arrive, and fails each message at its deadline. On return, `end` holds the result for the remaining messages.
     async fn wait_for_confirmation(&mut self, error: SendError, end: &mut BatchEnd) {
         let transport = &self.sender.producer.client.transport;
         let mut confirmation = pin!(error.late_receipt());
@@ -113,7 +111,7 @@ impl<'a> Sending<'a> {
             let expired = async {
                 until(deadline.at(), pending::<()>()).await;
                 for attempt in error.attempts() {
-                    // If this process has stood still, the response may be in the socket already.
+                    // If this process was stalled, the response may already be in the socket.
                     transport.catch_up(attempt.peer()).await;
                 }
             };
@@ -135,8 +133,7 @@ impl<'a> Sending<'a> {
     }
 
     fn fail_unless(&mut self, end: &mut BatchEnd, stays: impl Fn(&BatchEntry) -> bool) {
-        // The later messages of their keys fail, too. An application that submits the failed ones again would
-        // otherwise put an older message last.
+        // Also fail later messages with the same keys. Otherwise, resubmitting a failed message would store it after its successors.
         let failed = self.entries.iter().filter(|entry| !stays(entry));
         let keys = BTreeSet::from_iter(failed.filter_map(|it| it.message.sharding_key()).map(String::from));
         self.end_except(end, |entry| stays(entry) && !keys.contains(entry.key()));

@@ -1,4 +1,8 @@
-//! Taking messages out of a batch, and passing their outcomes to the callers.
+//! Takes messages out of a batch, and delivers their outcomes to the waiting callers.
+//!
+//! The tasks in `ordered.rs` and `unordered.rs` call [`BatchSender::take`] to get a [`Sending`], make its request (`request.rs`), and pass the result to [`Sending::end`]. If a task is dropped in between, `Drop for Sending` requeues or fails the messages, so that no caller waits forever.
+//!
+//! A caller of `send` records its own metrics and span. For submitted messages, this module does that, and also releases their capacity.
 
 use std::mem;
 
@@ -24,26 +28,26 @@ use crate::{
     },
 };
 
-/// Ends the messages of one batch.
+/// A task's handle for taking messages from one batch and completing them.
 #[derive(Clone, Copy)]
 pub(super) struct BatchSender<'a> {
     pub(super) producer: &'a ProducerState,
     pub(super) batch: &'a Batch,
-    /// Set if its messages have keys.
+    /// The target queue, if the messages have sharding keys.
     pub(super) queue: Option<&'a MessageQueue>,
-    /// The runtime of the task.
+    /// The runtime that the task runs on.
     pub(super) runtime: runtime::Id,
 }
 
-/// Messages that were taken out of a batch to be sent. Those that are left at its drop have an unknown outcome.
+/// Messages that were taken out of a batch to be sent. Any that remain when this is dropped have an unknown outcome.
 pub(super) struct Sending<'a> {
     pub(super) sender: BatchSender<'a>,
     pub(super) entries: Vec<BatchEntry>,
-    /// Their ids, while a request is in flight.
+    /// The message ids, while a request is in flight.
     pub(super) ids: Vec<UniqueKey>,
 }
 
-/// Whether `message` can be a part of a batch, if its size allows it.
+/// Whether `message` may share a request with other messages, regardless of its size.
 pub(crate) fn may_share(producer: &ProducerState, message: &Message) -> bool {
     message.delay_property().is_none()
         && message.dispatch_property().is_none()
@@ -51,7 +55,7 @@ pub(crate) fn may_share(producer: &ProducerState, message: &Message) -> bool {
         && !producer.compressor.as_ref().is_some_and(|compressor| compressor.accepts(message))
 }
 
-/// The send of a message by itself, after its wait in a batch.
+/// Builds the spec and history of an individual send for `entry`. Its wait in the batch counts as admission time.
 pub(super) fn waited<'p>(
     producer: &'p ProducerState,
     entry: &BatchEntry,
@@ -64,7 +68,7 @@ pub(super) fn waited<'p>(
     (SendSpec { message_id, in_progress: None, ..spec }, history)
 }
 
-/// Fails a message whose request was dropped in flight.
+/// Builds and logs the error for a message whose request was dropped in flight.
 fn interrupted(producer: &ProducerState, entry: &BatchEntry, kind: SendErrorKind) -> SendError {
     let (spec, mut history) = waited(producer, entry, Attempts::interrupted());
     history.enter(Stage::AwaitingResponse);
@@ -72,8 +76,9 @@ fn interrupted(producer: &ProducerState, entry: &BatchEntry, kind: SendErrorKind
 }
 
 impl<'a> BatchSender<'a> {
-    /// Takes the messages for the next request: all, unless brokers have refused that size. Submitted ones that cannot be sent any more
-    /// are failed instead. `None` if none is left.
+    /// Takes as many messages as fit the brokers' known size limit, usually all. Returns `None` if the batch is empty.
+    ///
+    /// Submitted messages are failed instead if the producer has stopped or they are about to expire.
     pub(super) fn take(self) -> Option<Sending<'a>> {
         if self.batch.origin != Origin::Send {
             let now = Instant::now();
@@ -93,7 +98,7 @@ impl<'a> BatchSender<'a> {
         Sending { sender: self, entries, ids: Vec::new() }
     }
 
-    /// A runtime that can take the task over after its drop, because it has submitted some of its messages.
+    /// Finds a runtime to take over a dropped task, among the runtimes that submitted its messages.
     pub(super) fn next_runtime(self) -> Option<Handle> {
         match self.queue {
             Some(queue) => self.producer.batcher.next_runtime(queue, self.runtime),
@@ -101,7 +106,7 @@ impl<'a> BatchSender<'a> {
         }
     }
 
-    /// Fails `entry` without a request, with what is known of its earlier ones.
+    /// Builds and logs the error for `entry` without sending it. The outcome is unknown if an earlier request was interrupted.
     fn error(self, entry: &BatchEntry, kind: SendErrorKind) -> SendError {
         if self.batch.was_interrupted(entry) {
             return interrupted(self.producer, entry, kind);
@@ -110,7 +115,7 @@ impl<'a> BatchSender<'a> {
         history.fail(&spec, kind)
     }
 
-    /// Fails the messages that are still in the batch, and records its end.
+    /// Fails any messages still in the batch as interrupted, and marks the batch as finished.
     pub(super) fn finish(self) {
         self.fail_unsent(self.batch.take(), &SendErrorKind::Interrupted);
         self.producer.batcher.batch_finished(self.batch, self.queue);
@@ -121,7 +126,7 @@ impl<'a> BatchSender<'a> {
         self.fail(entries, errors);
     }
 
-    /// Pauses the keys before any caller learns of a failure, so that it can resume them at once.
+    /// Fails `entries`, and later messages with the same keys. The keys are paused before any caller sees the failure, so that the caller can resume them immediately.
     fn fail(self, entries: Vec<BatchEntry>, errors: Vec<SendError>) {
         if entries.is_empty() {
             return;
@@ -137,7 +142,7 @@ impl<'a> BatchSender<'a> {
         }
     }
 
-    /// Fails messages because of an earlier one with their key.
+    /// Fails messages whose key was paused by an earlier failure.
     pub(super) fn fail_paused(self, paused: impl IntoIterator<Item = (BatchEntry, SendErrorKind)>) {
         let (errors, entries) = paused.into_iter().map(|(it, kind)| (self.error(&it, kind), it)).unzip();
         self.report(entries, errors);
@@ -166,7 +171,7 @@ impl<'a> BatchSender<'a> {
         self.batch.succeed(entries, end);
     }
 
-    /// Shows the success of submitted messages to operators. Metrics alone need no receipts.
+    /// Records metrics, spans and traces for stored submitted messages. Skips building receipts if only metrics are needed.
     fn observe(self, entries: &[BatchEntry], end: &BatchEnd) {
         let (producer, now) = (self.producer, Instant::now());
         if producer.client.trace.is_none() && entries.iter().all(|entry| entry.span.is_none()) {
@@ -181,8 +186,7 @@ impl<'a> BatchSender<'a> {
 }
 
 impl Sending<'_> {
-    /// Gives each message the outcome of the request. If that was too large, the messages return to their batch instead, and the task of the
-    /// batch takes them again in smaller parts.
+    /// Delivers the request's outcome to each message. If the request was too large, the messages return to their batch instead, and its task resends them in smaller parts.
     pub(super) fn end(mut self, end: BatchEnd) {
         let entries = mem::take(&mut self.entries);
         if end.is_too_large() {
@@ -196,7 +200,7 @@ impl Sending<'_> {
         self.sender.fail(entries, errors);
     }
 
-    /// Fails the messages with the error of the request, but for those that `filter` accepts.
+    /// Keeps the messages that `filter` accepts, and fails the others with the request's error.
     pub(super) fn end_except(&mut self, end: &mut BatchEnd, filter: impl Fn(&BatchEntry) -> bool) {
         let (mut left, mut failed, mut errors) = (Vec::new(), Vec::new(), Vec::new());
         for (index, entry) in mem::take(&mut self.entries).into_iter().enumerate() {
@@ -217,13 +221,14 @@ impl Sending<'_> {
 
 impl Drop for Sending<'_> {
     fn drop(&mut self) {
+        // Nothing to do if all outcomes were delivered, or all callers have cancelled.
         if self.entries.is_empty() || !self.sender.batch.has_callers() {
             return;
         }
         keep_ids(&mut self.entries, &self.ids);
         let producer = self.sender.producer;
         if producer.settings.duplicates != Duplicates::Forbid && self.sender.next_runtime().is_some() {
-            // The request is repeated there, as after a lost connection.
+            // The task's `Drop` respawns it on that runtime, where it resends the messages as after a lost connection.
             return self.sender.batch.put_back_interrupted(mem::take(&mut self.entries));
         }
         let errors =
@@ -232,12 +237,12 @@ impl Drop for Sending<'_> {
     }
 }
 
-/// Lets messages keep the ids of their request, for a further request or their errors.
+/// Saves the request's message ids in the entries, for a retry or for their errors.
 pub(super) fn keep_ids(entries: &mut [BatchEntry], ids: &[UniqueKey]) {
     entries.iter_mut().zip(ids).for_each(|(entry, id)| entry.id = Some(Box::new(*id)));
 }
 
-/// Whether a message has waited so long that a request would hardly end in time, and leave its outcome unknown.
+/// Whether a message has so little time left that a request would probably time out and leave its outcome unknown.
 fn is_late(entry: &BatchEntry, now: Instant) -> bool {
     let remaining = entry.deadline.remaining(now);
     !plan::is_worth_starting(remaining) && remaining <= entry.deadline.budget() / 10

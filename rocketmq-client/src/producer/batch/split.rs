@@ -1,4 +1,9 @@
-//! Sending a list of messages in one request, or split into several.
+//! Explicit batches: `Producer::send_batch` sends a list in one request, and `Producer::send_batches` splits it into several. Both run in the caller's future, without a task.
+//!
+//! `send_batches` splits in two steps:
+//!
+//! 1. [`split`] validates the whole list and plans the requests, so that nothing is sent if a message is invalid.
+//! 2. A planned request is divided into parts if `before_send` has enlarged its messages, or if it exceeds the brokers' size limit. That limit is learned from refusals and shared by the whole producer, so concurrent sends can lower it at any time.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -35,8 +40,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BatchLimits {
-    /// The maximum size of the messages of a request in bytes, with their properties. Default 1 MiB. A larger message has its own
-    /// request. The producer's `max_message_size` is a limit as well, and so is a size that a broker has refused.
+    /// The maximum total size of a request's messages in bytes, including properties. Default 1 MiB. A larger message is sent in its own request. Requests also stay within the producer's `max_message_size`, and below any size that a broker has refused.
     pub max_bytes: usize,
     /// The maximum number of messages in a request. Default 1,000. 0 means 1.
     pub max_messages: usize,
@@ -68,22 +72,22 @@ impl Default for BatchLimits {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SentBatch {
-    /// The indexes of its messages in the list.
+    /// The indexes of this request's messages in the input slice.
     pub messages: Range<usize>,
-    /// The receipt, or the error for all of its messages: a broker stores all of them or none.
+    /// The result for all of these messages: a broker stores either all of them or none.
     pub result: Result<BatchReceipt, SendError>,
 }
 
 impl Producer {
-    /// Sends messages of one topic in as many requests as `limits` require, one after the other, and waits until a broker has
-    /// stored them. Each request has as many messages as fit, in their order, and its own outcome and queue. A failed one does not
-    /// keep the others from being sent. A request that a broker refuses for its size is split, and is not in the result.
+    /// Sends messages of one topic in as many sequential requests as `limits` require, and returns each request's outcome.
     ///
-    /// Without a deadline in `options`, each request has the budget of a send.
+    /// Each request contains as many messages as fit, in order, and selects its own queue. A failed request does not stop the later ones. If a broker refuses a request as too large, it is split and resent, and only the parts appear in the result.
+    ///
+    /// Unless `options` sets a deadline, each request gets the producer's full `timeout`.
     ///
     /// # Errors
     ///
-    /// A message is invalid, or too large for a request. Then nothing was sent, and the error has the index of the message.
+    /// Fails without sending anything if a message is invalid or too large for a request. The error contains the message's index. Failures of individual requests are reported in [`SentBatch::result`].
     ///
     /// # Cancel safety
     ///
@@ -131,8 +135,9 @@ async fn send_batches(
     let mut sent = Vec::with_capacity(requests.len());
     for range in requests {
         let original = &messages[range.clone()];
+        // Run `before_send` once, however often the messages are resent. All parts share the span, but each reports its own metrics and traces.
         let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
-        // The requests were planned without what `before_send` has added, and without the limit of the brokers.
+        // The plan did not allow for what `before_send` adds or for the brokers' size limit, so the request may need several parts. `start` is the first message without an outcome.
         let mut start = 0;
         let mut max_bytes = limits.max_bytes.min(max_size);
         while start < original.len() {
@@ -145,7 +150,7 @@ async fn send_batches(
                 && let Err(error) = &result
                 && let Some(smaller) = error.smaller_batch()
             {
-                // That size is below the refused one, so the next part has fewer messages.
+                // The broker refused the part as too large and stored nothing. Resend from the same `start` without reporting a failure. The limit shrinks each time, so the loop terminates.
                 max_bytes = smaller;
                 span.in_scope(|| producer.batcher.size_limit.lower(smaller, producer.member.group()));
                 continue;
@@ -158,7 +163,7 @@ async fn send_batches(
     Ok(sent)
 }
 
-/// The number of the first `messages` that have at most `max_bytes` together. At least one.
+/// Counts the leading `messages` that fit into `max_bytes`. Returns at least 1, so that an oversized message is sent alone.
 fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
     let mut bytes = 0;
     let mut count = 0;
@@ -172,7 +177,7 @@ fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
     count.max(1)
 }
 
-/// The messages of each request, with room for `added_bytes` in each message.
+/// Validates `messages` and returns the index range of each request. Reserves `added_bytes` per message for the trace context.
 fn split(
     messages: &[Message],
     limits: BatchLimits,
@@ -213,7 +218,7 @@ pub(crate) async fn send_batch(
     result
 }
 
-/// Begins the send of `messages`, and returns them as they are to be sent.
+/// Opens the send's span, and applies the trace context and `before_send`. Copies the messages only if they may be modified.
 fn prepare<'a>(
     producer: &'a ProducerState,
     messages: &'a [Message],
@@ -225,7 +230,7 @@ fn prepare<'a>(
     (observed, messages)
 }
 
-/// Reports a result that the application gets.
+/// Records a final result in the log, the metrics and the span.
 fn report(observed: ObservedSend<'_>, result: &Result<BatchReceipt, SendError>) {
     if let Err(error) = result {
         observed.span.in_scope(|| observed.producer.log_failure(error));
@@ -245,7 +250,7 @@ fn invalid_batch_error(
     History::new(&spec).error(&spec, SendErrorKind::InvalidMessage(error))
 }
 
-/// Makes the request. A failure is not logged, since the caller may send the messages again in parts.
+/// Encodes and sends one batch, with retries. Does not log a failure, since the caller may resend the messages in parts.
 async fn deliver_batch(
     producer: &ProducerState,
     messages: &[Message],
@@ -262,7 +267,7 @@ async fn deliver_batch(
         let topic = Excerpt::name(message.topic());
         tracing::warn!(%topic, property, "brokers ignore this property in a batch: send such messages singly");
     }
-    // Brokers find the batch by the key of one of its messages.
+    // Use the first message's id, because brokers index the ids of the messages in a batch.
     let spec = SendSpec {
         kind: MessageKind::Batch,
         message_id: keys[0],

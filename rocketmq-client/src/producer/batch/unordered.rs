@@ -1,4 +1,4 @@
-//! The task that sends one batch of messages without keys.
+//! The task that sends one batch of messages without sharding keys.
 //!
 //! Callers of `send` or `submit` add messages to a [`Batch`], and one of the callers starts its
 //! [`BatchTask`].
@@ -6,7 +6,7 @@
 //! 1. The task waits for more messages, and for a [`Turn`], which counts the batches of a topic in flight.
 //! 2. The task sends the messages in one request, or in several if brokers have refused that size.
 //! 3. If a request is rejected, its messages are sent one by one.
-//! 4. The drop of the task records the end of the batch.
+//! 4. The task's `Drop` marks the batch as finished.
 
 use std::{iter, sync::Arc};
 
@@ -31,13 +31,12 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends a batch. If its runtime ends, the task moves to the runtime of another caller, or else fails the
-/// messages that are left.
+/// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else fails the remaining messages.
 pub(crate) struct BatchTask {
     producer: Arc<ProducerState>,
     batch: Arc<Batch>,
     runtime: runtime::Id,
-    /// Set when the task ends normally. A drop without this flag means a panic or the end of the runtime.
+    /// Set when the task exits normally. A drop without this flag means a panic or a runtime shutdown.
     has_ended: bool,
 }
 
@@ -73,7 +72,7 @@ impl BatchTask {
         let _turn = self.gather().await;
         let _request = match self.batch.origin {
             Origin::Send => None,
-            // Submitted batches wait here, so that no limit of the transport refuses them.
+            // Submitted batches wait here, so that the transport's admission limits do not refuse them.
             Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
         };
         // There is one part, unless brokers have refused the size of the batch. A part that is too large
@@ -95,8 +94,7 @@ impl BatchTask {
             return sending.end(end);
         }
         let now = Instant::now();
-        // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn
-        // messages, and those with too little time left, end with the error of the shared request.
+        // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn messages, and those with too little time left, fail with the shared request's error.
         sending.end_except(&mut end, |entry| {
             self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
         });
@@ -115,7 +113,7 @@ impl BatchTask {
         }
         let turn = async {
             if max_delay.is_zero() {
-                // Other callers that are ready join meanwhile.
+                // Let other runnable callers join the batch.
                 yield_now().await;
             } else {
                 sleep(max_delay).await;

@@ -1,4 +1,6 @@
-//! One attempt of a send: handing its request to a connection, and recording its end.
+//! One attempt of a send: submitting its request to a connection, and recording the result.
+//!
+//! `execute.rs` calls `begin` and `submit`, awaits the response itself, and then calls `end`. If the send is cancelled in between, the `Drop` of [`BrokerWait`] records that.
 
 use std::time::Duration;
 
@@ -29,22 +31,22 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// An attempt that has not ended.
+/// An attempt in progress.
 pub(super) struct OpenAttempt<'s> {
     pub(super) number: u32,
     queue: MessageQueue,
     pub(super) plan: AttemptPlan,
     pub(super) alternative: Alternative,
-    /// The health of its broker when that was picked.
+    /// The broker's health when it was picked.
     pub(super) health: Health,
     pub(super) wait: BrokerWait<'s>,
 }
 
-/// What has become of a request that was given to the transport.
+/// The result of submitting a request to the transport.
 pub(super) enum Submitted<'s> {
-    /// A connection has accepted it.
+    /// A connection accepted the request.
     Pending(PendingResponse<'s>),
-    /// No response will come: it has failed, or it is one-way and was written.
+    /// No response will arrive: the request failed, or it is one-way and was written.
     Ended(Exchange),
 }
 
@@ -68,7 +70,7 @@ impl<'s> OpenAttempt<'s> {
         }
     }
 
-    /// Gives the request to the transport, and waits until a connection has accepted it.
+    /// Submits the request, and waits until a connection accepts it. During a slow dial, checks every [`ADDRESS_CHECK_INTERVAL`] whether the broker has moved.
     pub(super) async fn submit(
         &self,
         spec: &'s SendSpec<'s>,
@@ -94,7 +96,7 @@ impl<'s> OpenAttempt<'s> {
                 let request = || Request { code: spec.code(), header: &header, body: payload.body(spec) };
                 let transport = &spec.producer.client.transport;
                 let peer = &self.wait.broker().peer;
-                // A proxy may refuse a sharding key, which nobody would see without a response.
+                // A proxy may refuse a sharding key, which would go unnoticed without a response. Such one-way messages are sent as ordinary requests.
                 if spec.kind == MessageKind::Oneway
                     && (spec.message.sharding_key().is_none() || !routing.seems_proxied())
                 {
@@ -112,6 +114,7 @@ impl<'s> OpenAttempt<'s> {
             let now = history.tick();
             let is_dialling =
                 matches!(error.kind(), TransportErrorKind::NotStarted) && error.stage() == Stage::Connect;
+            // Give up after a real failure, or when it is time to try another broker.
             if !is_dialling || self.start_by().is_some_and(|start_by| start_by <= now) {
                 return Submitted::Ended(Exchange::failed(error));
             }
@@ -120,13 +123,13 @@ impl<'s> OpenAttempt<'s> {
                 let decision = Some(Decision::Next(RetryAfter::FailedDial));
                 return Submitted::Ended(Exchange { decision, ..Exchange::failed(error) });
             }
-            // The request joins the same dial again. It was admitted before, so now it may wait for that.
+            // Rejoin the same dial. The request was admitted once, so it now waits for admission instead of being refused.
             history.adopt(*error.stage_clock());
             admission = Admission::Wait;
         }
     }
 
-    /// When another broker takes over unless the request has started. `None` if there is no other.
+    /// When the send fails over if the request is still unwritten. `None` if there is no other broker.
     #[inline]
     fn start_by(&self) -> Option<Instant> {
         match self.alternative {
@@ -135,7 +138,7 @@ impl<'s> OpenAttempt<'s> {
         }
     }
 
-    /// The options of a request that the transport withdraws by itself.
+    /// Options for one-way requests and feature checks, which the transport itself withdraws at `start_by`.
     #[inline(always)]
     fn call_options(&self, spec: &SendSpec<'_>, history: &History, admission: Admission) -> CallOptions {
         let mut options = CallOptions::from(spec.deadline);
@@ -146,16 +149,16 @@ impl<'s> OpenAttempt<'s> {
         options
     }
 
-    /// The options of a request about which the send decides, once it is overdue.
+    /// Options for an ordinary request. The transport only reports it as overdue, and the send decides whether to withdraw or hedge it.
     #[inline(always)]
     fn submit_options(&self, spec: &SendSpec<'_>, history: &History, admission: Admission) -> CallOptions {
         let mut options = self.call_options(spec, history, admission);
         if let Some(start_by) = options.start_by.take() {
-            // Only the dial ends at that time: a slow signer would be no faster for another broker.
+            // `start_by` limits only the dial: a slow signer would be no faster for another broker.
             options.connect_within = ADDRESS_CHECK_INTERVAL.min(start_by - history.now());
         }
         let remaining = spec.deadline.remaining(self.wait.began());
-        // Its patience may shrink while it waits, so it is reviewed after half of its time at the latest.
+        // Load shedding may shorten the allowed wait later, so review the attempt after half of its time at the latest.
         let review_after = self.plan.start_within().min(spec.patience(remaining)).min(remaining / 2);
         if spec.deadline.at().is_some() || self.alternative == Alternative::Available {
             options.overdue_at = Some(self.wait.began() + review_after);
@@ -163,8 +166,7 @@ impl<'s> OpenAttempt<'s> {
         options
     }
 
-    /// Adds the attempt to `history`, whose clock has to be the one with which the attempt began. Returns the
-    /// confirmation, if there is one. Inlined, so that the arguments are not copied.
+    /// Adds the attempt to `history`, whose clock must be the one that the attempt started with. Returns the broker's confirmation, if any. `is_evidence` says whether the result affects the broker's health. Inlined to avoid copying the arguments.
     #[inline(always)]
     pub(super) fn end(
         self,
@@ -196,8 +198,7 @@ impl<'s> OpenAttempt<'s> {
     }
 }
 
-/// Whether the connection to a broker has to be checked before an attempt. A load balancer may have forgotten
-/// it, or may accept connections while no server runs. The message would then be lost, or an attempt used up.
+/// Whether the connection needs a liveness check before an attempt. A load balancer may have silently dropped it, or may accept connections while no server is running. Either would lose the message or waste an attempt.
 #[inline]
 pub(super) fn is_connection_doubtful(
     spec: &SendSpec<'_>,
@@ -206,22 +207,22 @@ pub(super) fn is_connection_doubtful(
     history: &History,
 ) -> bool {
     let may_have_failed = health != Health::Healthy || !history.attempts().is_empty();
-    // A recent response spares the look at the connection.
+    // After a recent response, there is usually no need to inspect the connection.
     let is_quiet = latency.lock().heard_at().is_none_or(|at| history.now() > at + probe::MAX_SILENCE);
     (spec.duplicates == Duplicates::Forbid || may_have_failed || is_quiet)
         && probe::is_doubtful(&spec.producer.client.transport, &latency.broker.peer)
 }
 
-/// Checks the connection with a heartbeat. Without a response in time, the next request opens another one.
+/// Checks the connection with a heartbeat. If that times out, the next request opens a new connection.
 pub(super) async fn check_connection(spec: &SendSpec<'_>, peer: &Peer, history: &mut History) {
     history.enter(Stage::Connect);
-    // The message needs time on the next connection.
+    // Leave time to send the message on a new connection.
     let deadline = spec.deadline.capped(CHECK_TIMEOUT.min(spec.deadline.remaining(history.now()) / 2));
     probe::check_connection(&spec.producer.client.transport, peer, deadline).await;
     history.tick();
 }
 
-/// How long a check may take. Probes of unhealthy brokers have the same limit.
+/// The timeout of a connection check. Probes of unhealthy brokers use the same value.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a request waits for a dial before the route is checked for a new address of the broker.
+/// How long an attempt waits for a dial before it checks the route for a new broker address. A dial to an abandoned address can hang for the send's whole timeout. The request is certainly unsent at this point, so it can safely move or rejoin the dial.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The result of one request in the transport.
+//! The result of one request, in a common form for responses, one-way writes and failures.
 
 use std::sync::Arc;
 
@@ -17,18 +17,19 @@ use crate::{
     protocol::produce::send::{ExtraFields, SendResponse, SendStatus},
 };
 
-/// A request that has ended in the transport.
+/// A request that has completed or failed.
 pub(super) struct Exchange {
-    /// `None` for a one-way message.
+    /// `Ok(None)` for a one-way message that was written.
     pub(super) outcome: Result<Option<StoredResponse>, AttemptFailure>,
     pub(super) clock: StageClock,
+    /// The connection that carried the request, and the request's id on it.
     pub(super) carrier: Option<(PendingRequestOwner, Opaque)>,
     pub(super) stage: Stage,
-    /// What follows, if the send has ended the request for a purpose of its own.
+    /// Overrides the retry policy if the send itself cancelled the request.
     pub(super) decision: Option<Decision>,
-    /// Whether its connection is known to have made progress shortly before the end.
+    /// Whether the connection was still making write progress shortly before the request finished.
     pub(super) is_link_moving: bool,
-    /// The response that is still to come, if the request was cut short.
+    /// A handle to the outstanding response, if the request was abandoned.
     pub(super) late: Option<LateAnswer>,
 }
 
@@ -43,7 +44,7 @@ impl Exchange {
         Self { outcome, clock, carrier, stage, decision: None, is_link_moving: false, late: None }
     }
 
-    /// Reads the result of a request of the send `spec`.
+    /// Converts the transport's result, and decodes the response.
     #[inline]
     pub(super) fn read(spec: &SendSpec<'_>, result: Result<Completed, TransportError>) -> Self {
         let Completed { response, clock, generation, opaque, .. } = match result {
@@ -61,7 +62,7 @@ impl Exchange {
         Self::new(outcome.map(Some), clock, Some((generation, opaque)), stage)
     }
 
-    /// The end of an attempt whose broker lacks something.
+    /// The result of an attempt whose broker lacks a required feature.
     pub(super) fn unsupported(lack: UnsupportedFeature, mut clock: StageClock) -> Self {
         clock.stop(Instant::now());
         let failure =
@@ -69,7 +70,7 @@ impl Exchange {
         Self::new(Err(failure), clock, None, Stage::Connect)
     }
 
-    /// The end of an attempt that is no longer needed, in the stage of `clock`, which is stopped.
+    /// The result of a hedged attempt that is no longer needed. `clock` must be stopped.
     pub(super) fn superseded(
         clock: StageClock,
         carrier: Option<(PendingRequestOwner, Opaque)>,
@@ -79,7 +80,7 @@ impl Exchange {
         Self::new(Err(failure), clock, carrier, clock.stage().unwrap_or(Stage::Connect))
     }
 
-    /// The error of the transport, if that has ended the request.
+    /// The transport error, if the request failed with one.
     pub(super) fn transport_error(&self) -> Option<&TransportError> {
         self.outcome.as_ref().err()?.transport_error()
     }

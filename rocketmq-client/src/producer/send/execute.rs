@@ -1,4 +1,6 @@
-//! The loop of a send: attempts follow each other until one succeeds, and an overdue one may be hedged.
+//! The main loop of every send: makes attempts until one succeeds, and hedges an overdue attempt.
+//!
+//! Single sends and batches both call [`execute`]. All attempts, including hedged ones, run in that one future. Dropping it cancels them and releases the send's permits.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -33,7 +35,7 @@ pub(crate) async fn confirmed(spec: &SendSpec<'_>, history: &mut History) -> Res
     history.finish(spec, result).inspect_err(|error| spec.producer.log_failure(error))
 }
 
-/// Makes attempts until one succeeds, or no other may follow. A one-way message succeeds without a response.
+/// Makes attempts until one succeeds or no retry is allowed. Returns `Ok(None)` for a one-way message.
 ///
 /// The waits that a healthy send does not need are boxed, so that they do not enlarge its future.
 pub(crate) async fn execute(
@@ -71,6 +73,7 @@ pub(crate) async fn execute(
             if let Some(result) = response.until_overdue().await {
                 break 'attempt send.end_started(Exchange::read(spec, result));
             }
+            // The connection's timer has reported the attempt as overdue. Only now does the send need its own timer.
             boxed(send.hedge(response)).await
         };
         match flow {
@@ -80,7 +83,7 @@ pub(crate) async fn execute(
     }
 }
 
-/// Waits for a permit of `max_in_flight`, and gives way to younger sends in an overload.
+/// Waits for a `max_in_flight` permit. Under overload, gives way to newer sends.
 async fn wait_for_permit<'p>(
     spec: &SendSpec<'_>,
     permits: &'p SendPermits,
@@ -97,18 +100,18 @@ async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// The parts of a send that has its permit and its route.
+/// The state of a send once it has its permit and its route.
 struct Execution<'s> {
     spec: &'s SendSpec<'s>,
     payload: Payload,
     routing: Routing<'s>,
     retries: &'s mut Retries,
     history: &'s mut History,
-    /// The attempt that `start` has begun. It is kept here, so that it survives the drop of that future.
+    /// The attempt that `start` is submitting. It is stored here so that it can still be recorded if `hedge` cancels `start`.
     starting: Option<OpenAttempt<'s>>,
 }
 
-/// What follows an attempt: the success of the send, or the decision about a retry.
+/// The result of an attempt: `Break` if the send succeeded, or `Continue` with the retry decision.
 type Flow = ControlFlow<Option<StoredResponse>, Decision>;
 
 impl<'s> Execution<'s> {
@@ -116,7 +119,7 @@ impl<'s> Execution<'s> {
         let SendSpec { producer, message, kind, .. } = self.spec;
         let ProducerState { client, member, transactions, compressor, .. } = producer;
         if *kind == MessageKind::Half || transactions.check.is_some() {
-            // The brokers of the topic may ask about a transaction at any later time.
+            // Stay registered, since the topic's brokers may send a transaction check at any time.
             client.registration.keep_topic(member, message.shared_topic(), Purpose::Checks);
         }
         if message.sharding_key().is_some() && self.routing.route().refuses_sharding_keys() {
@@ -125,7 +128,7 @@ impl<'s> Execution<'s> {
         if let Some(missing) = self.routing.missing_queue() {
             boxed(self.routing.find_queue(missing, self.history)).await?;
         }
-        // A broker separates the messages of a batch, and cannot decompress them.
+        // Batches stay uncompressed: the broker has to split them, and does not decompress.
         if let Some(compressor) = compressor
             && *kind != MessageKind::Batch
             && compressor.accepts(message)
@@ -135,8 +138,9 @@ impl<'s> Execution<'s> {
         Ok(())
     }
 
-    /// Picks a broker, waits out its backoff, and submits a request to it. Fails if no attempt may begin.
-    /// `decision` is that about the previous attempt, if it has failed.
+    /// Picks a broker, waits out its backoff, and submits a request to it. Fails if no attempt is allowed.
+    ///
+    /// `decision` is the retry decision for the previous attempt, if one failed. `rival` is set for a hedged request, and describes the attempts in flight.
     async fn start(
         &mut self,
         decision: Option<Decision>,
@@ -148,13 +152,14 @@ impl<'s> Execution<'s> {
         }
         let attempt = loop {
             let Some(mut pick) = routing.pick(retries.tried(), rival, history.now()) else {
+                // No usable broker is left, so only a new route can help.
                 boxed(routing.replace(history)).await?;
                 continue;
             };
             if let Some(ready_at) = retries.ready_at(&pick)
                 && boxed(retries.back_off(spec, ready_at, routing, history)).await?
             {
-                // The pick belongs to the old route.
+                // The route changed during the backoff, so pick again.
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
@@ -170,8 +175,7 @@ impl<'s> Execution<'s> {
         Ok(attempt.submit(spec, payload, routing, history).await)
     }
 
-    /// Follows an overdue attempt until it has ended, and so have all that begin beside it. Each runs until
-    /// the deadline of the send, and the first confirmation ends the others.
+    /// Waits for an overdue attempt, and hedges it if a review says so. Returns at the first confirmation, which cancels the other attempts, or when all have failed. Each attempt may run until the send's deadline.
     async fn hedge(&mut self, overdue: PendingResponse<'s>) -> Flow {
         let mut live = LiveAttempts::new(self.spec);
         live.push(self.take_started(), *self.history.clock(), overdue);
@@ -185,22 +189,25 @@ impl<'s> Execution<'s> {
             };
             let now = self.history.tick();
             if let Some(first) = ended {
+                // `?` returns if an attempt was confirmed.
                 decision = Some(self.end_all(live.end_with(first, now).await)?);
                 step = Step::ReviewAt(self.history.now());
                 continue;
             }
             step = match (submitted, step) {
+                // The hedged request is in flight. Review it when it becomes overdue too.
                 (Some(Submitted::Pending(response)), _) => {
                     let attempt = self.take_started();
                     let overdue_at = attempt.wait.began().checked_add(attempt.plan.start_within());
                     live.push(attempt, *self.history.clock(), response);
                     Step::ReviewAt(overdue_at.unwrap_or(now))
                 }
+                // The hedged request failed before it reached a connection. Try to hedge again.
                 (Some(Submitted::Ended(exchange)), _) => {
                     decision = Some(self.end_started(exchange)?);
                     Step::Hedge(*self.history.clock())
                 }
-                // No broker takes a further attempt at present, so the live ones decide the send.
+                // No broker can take a hedged request right now. Keep waiting for the attempts in flight.
                 (None, Step::Hedge(_)) => Step::ReviewAt(now + review_interval(now - rival.began)),
                 (None, Step::ReviewAt(_)) => live.review(now, || {
                     !self.retries.is_exhausted()
@@ -212,6 +219,7 @@ impl<'s> Execution<'s> {
         Continue(decision.expect("the last live attempt has failed"))
     }
 
+    /// Sleeps until the next review, or submits a hedged request. Returns `None` if no attempt was started.
     async fn take_step(
         &mut self,
         step: Step,
@@ -230,11 +238,11 @@ impl<'s> Execution<'s> {
         }
     }
 
-    /// Records attempts that have ended together. The last one decides what follows.
+    /// Records attempts that finished together. The last one determines how the send continues.
     fn end_all(&mut self, all: Vec<Ended<'s>>) -> Flow {
         let mut flow = None;
         if let Some(attempt) = self.starting.take() {
-            // A hedged attempt was waiting for its connection. The dial continues, for a later one.
+            // A hedged attempt was still waiting for its connection. The transport keeps dialling for later requests.
             let clock = StageClock::start(Stage::Connect, self.history.now());
             flow = Some(self.end(attempt, Exchange::superseded(clock, None, Certainty::NotSent)));
         }
@@ -257,7 +265,7 @@ impl<'s> Execution<'s> {
         let Self { spec, payload, routing, retries, history, .. } = self;
         let decision = retries.decide(spec, &attempt.wait, &exchange, routing, payload, history.tick());
         let is_evidence = match decision {
-            // The outcome of a reply depends on the requester, too.
+            // A reply's outcome also depends on the requester, so it says little about the broker's health.
             _ if spec.kind == MessageKind::Reply => false,
             // A healthy broker that responds remains healthy.
             None => attempt.health != Health::Healthy,

@@ -1,4 +1,4 @@
-//! What an attempt shows about its broker: for its latency, its health and the log.
+//! Feeds each attempt's result into the state that sends share: broker latency, broker health, load shedding and the incident log. Each `OpenAttempt` owns one [`BrokerWait`] for this.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,10 +23,9 @@ use crate::{
     runtime::time::until,
 };
 
-/// The wait of an attempt for its broker. If the caller drops the send meanwhile, the broker is probed.
+/// Tracks an attempt while it waits for its broker. If the caller cancels the send, `Drop` records the missing response and requests a probe of the broker.
 ///
-/// A caller may use a timeout that is shorter than every limit of the send. A broker that hangs would then
-/// fail each of its messages.
+/// A caller's own timeout may be shorter than all of the send's limits. Without the probe, a hung broker would then never be detected, and every message routed to it would fail.
 pub(super) struct BrokerWait<'s> {
     spec: &'s SendSpec<'s>,
     latency: Arc<BrokerLatency>,
@@ -50,12 +49,12 @@ impl<'s> BrokerWait<'s> {
         self.began
     }
 
-    /// Reports again that the attempt waits, since a broker's latency keeps only one waiting send.
+    /// Reports again that the attempt is waiting, since the latency tracker remembers only one waiting send.
     pub(super) fn remind(&self) {
         self.latency.lock().record_waiting(self.began);
     }
 
-    /// Records the latency of the attempt, and returns its duration. `before` is the clock at its beginning.
+    /// Records the attempt's latency and returns its duration. `before` is the stage clock at the attempt's start.
     #[inline(always)]
     pub(super) fn end(&mut self, exchange: &Exchange, before: &StageClock, now: Instant) -> Duration {
         self.has_ended = true;
@@ -76,8 +75,7 @@ impl<'s> BrokerWait<'s> {
         elapsed
     }
 
-    /// Records the latency of an attempt that was cut short when its `late` response comes. Otherwise its
-    /// broker would look fast, and get a second copy of the next slow message as well.
+    /// Spawns a task that records an abandoned attempt's latency when its `late` response arrives, waiting at most for the send's budget. Otherwise the broker would look fast, and would get the next hedged request too.
     pub(super) fn measure_late(&self, late: LateAnswer) {
         self.remind();
         let latency = Arc::clone(&self.latency);
@@ -93,7 +91,7 @@ impl<'s> BrokerWait<'s> {
         });
     }
 
-    /// Records and returns the evidence of the attempt for the health of its broker.
+    /// Records and returns what the attempt shows about its broker's health.
     #[cold]
     pub(super) fn record_health(
         &self,
@@ -108,7 +106,7 @@ impl<'s> BrokerWait<'s> {
             Ok(Some(_)) => Evidence::Responded,
             // A one-way message has no response.
             Ok(None) => return None,
-            // It has waited in the client for a link that is full, but works.
+            // The request was queued behind a saturated but working connection, which is not the broker's fault.
             Err(_) if is_unwritten && (exchange.is_link_moving || was_heard) => {
                 return None;
             }
@@ -154,9 +152,9 @@ impl<'s> BrokerWait<'s> {
             (Some(SendErrorKind::Transport(error)), Some(Evidence::Unreachable | Evidence::Overtaken)) => {
                 Trouble::of(error)
             }
-            // A killed broker leaves the route at once, so no failed dial may follow to explain the duplicate.
+            // A killed broker leaves the route immediately, so there may never be a failed dial to log. Log this failure, which explains a possible duplicate.
             (Some(SendErrorKind::Transport(error)), None) if is_cut_off(error) => Some(Trouble::Unreachable),
-            // It has ended early because it has lost its time in the client.
+            // The attempt timed out because the client was stalled, which is not the broker's fault.
             (Some(SendErrorKind::Transport(error)), _) if error.client_stalled().is_some() => None,
             (_, Some(Evidence::Inconclusive)) => return log.unanswered(&self.latency, self.began, witness),
             _ => None,
@@ -188,7 +186,7 @@ impl Drop for BrokerWait<'_> {
     }
 }
 
-/// Whether the other side has ended the connection after the request was written.
+/// Whether the peer closed or reset the connection after the request was written.
 fn is_cut_off(error: &TransportError) -> bool {
     let is_lost = matches!(
         error.kind(),
@@ -197,7 +195,7 @@ fn is_cut_off(error: &TransportError) -> bool {
     is_lost && error.certainty() == Certainty::Unknown
 }
 
-/// The time that `clock` has spent in `stage` since it was `before`.
+/// The time that `clock` has spent in `stage` since the snapshot `before`.
 #[inline]
 pub(super) fn spent_since(before: &StageClock, clock: &StageClock, stage: Stage) -> Duration {
     clock.spent(stage).unwrap_or_default().saturating_sub(before.spent(stage).unwrap_or_default())

@@ -1,4 +1,6 @@
-//! What has happened in a send so far, and the receipt or error that reports it.
+//! Records a send's attempts and timing, and builds its receipt or error.
+//!
+//! The caller of `execute` owns the [`History`]. Time is attributed to *stages*: the steps of a request, such as route lookup, connecting and writing.
 
 use std::{mem, num::NonZeroUsize};
 
@@ -20,12 +22,11 @@ use crate::{
     },
 };
 
-/// The finished attempts of a send, and where its time has gone. No time is counted twice: each attempt
-/// continues its own copy of the clock, and the copy of the last one to end is kept.
+/// A send's finished attempts and its time per stage. Hedged attempts do not count time twice: each advances its own copy of the clock, and only the copy of the last attempt to finish is kept.
 pub(crate) struct History {
     attempts: Attempts,
     clock: StageClock,
-    /// The time after the last wait. Reading the system's clock is costly, so all steps share this reading.
+    /// The current time, cached after each wait because reading the system clock is costly.
     now: Instant,
     /// The name servers that had not returned a route by the deadline.
     name_servers: Box<[PeerFailure]>,
@@ -33,13 +34,13 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// The history of a send that has only just begun.
+    /// Creates an empty history.
     #[inline(always)]
     pub(crate) fn new(spec: &SendSpec<'_>) -> Self {
         Self::continued(spec, StageClock::start(Stage::Route, spec.began), Attempts::default())
     }
 
-    /// The history of a message that has spent time, or had attempts, before the send `spec` began.
+    /// Creates the history of a message that has already waited, or had attempts, before `spec` was created.
     #[inline(always)]
     pub(crate) fn continued(spec: &SendSpec<'_>, clock: StageClock, attempts: Attempts) -> Self {
         Self { attempts, clock, now: spec.began, name_servers: Box::default(), compressed_bytes: None }
@@ -49,7 +50,7 @@ impl History {
         self.now
     }
 
-    /// Reads the time anew. Every wait is followed by this call.
+    /// Refreshes the cached time. Must be called after every wait.
     #[inline]
     pub(crate) fn tick(&mut self) -> Instant {
         self.now = Instant::now();
@@ -92,7 +93,7 @@ impl History {
         self.attempts.list()
     }
 
-    /// Returns the number of an attempt that begins.
+    /// Counts a new attempt and returns its number.
     pub(super) const fn begin_attempt(&mut self) -> u32 {
         self.attempts.begin()
     }
@@ -120,14 +121,14 @@ impl History {
         }
     }
 
-    /// The failure of the last attempt, with which the send ends.
+    /// The last attempt's failure, which becomes the send's error.
     pub(super) fn last_failure(&self) -> SendErrorKind {
         let failure = self.attempts.last().and_then(Attempt::error);
-        // While the first attempt is still open, no further one may be possible although none has failed.
+        // There is no failure yet if a hedged request cannot start while the first attempt is in flight.
         failure.cloned().unwrap_or(SendErrorKind::DeadlineExpired)
     }
 
-    /// Ends a send that has succeeded. Also returns the queue of its last attempt.
+    /// Builds the receipt details of a successful send. Also returns the last attempt's queue.
     #[inline(always)]
     pub(super) fn succeed(&mut self, spec: &SendSpec<'_>) -> (ReceiptDetails, MessageQueue) {
         self.clock.stop(self.now);
@@ -148,7 +149,7 @@ impl History {
         )
     }
 
-    /// Ends a send that has asked for a confirmation. The caller decides whether an error is logged.
+    /// Builds the receipt or error of a send that is not one-way. The caller decides whether to log an error.
     #[inline(always)]
     pub(crate) fn finish(
         &mut self,
@@ -162,7 +163,7 @@ impl History {
         Ok(SendReceipt { sent, status, location: MessageLocation::new(queue, response), extra })
     }
 
-    /// Ends a send that has failed, and logs it.
+    /// Builds and logs the error of a failed send.
     #[cold]
     pub(crate) fn fail(&mut self, spec: &SendSpec<'_>, kind: SendErrorKind) -> SendError {
         let error = self.error(spec, kind);
@@ -170,7 +171,7 @@ impl History {
         error
     }
 
-    /// The same without the log.
+    /// Builds the error of a failed send without logging it.
     #[cold]
     pub(crate) fn error(&mut self, spec: &SendSpec<'_>, kind: SendErrorKind) -> SendError {
         self.tick();

@@ -1,4 +1,6 @@
-//! The attempts of a send that run side by side, from when the first one is overdue.
+//! The concurrent attempts of a hedged send.
+//!
+//! Once an attempt is overdue, `Execution::hedge` moves it here. It then waits for any attempt to finish, and periodically *reviews* the latest one: `policy/overdue.rs` decides whether to wait, withdraw or hedge.
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
@@ -18,8 +20,7 @@ use crate::{
     },
 };
 
-/// Attempts whose requests a connection has accepted, in the order in which they began. Each leaves as an
-/// [`Ended`], so that none is missing from the receipt or the error.
+/// The attempts in flight, in starting order. Each is returned as an [`Ended`], so that none is missing from the receipt or the error.
 pub(super) struct LiveAttempts<'s> {
     spec: &'s SendSpec<'s>,
     attempts: Vec<Live<'s>>,
@@ -27,19 +28,19 @@ pub(super) struct LiveAttempts<'s> {
 
 struct Live<'s> {
     attempt: OpenAttempt<'s>,
-    /// The clock of the send at its beginning.
+    /// The send's stage clock when the attempt started.
     before: StageClock,
     response: PendingResponse<'s>,
-    /// When a review last found no broker that is faster.
+    /// When a review last found no faster broker.
     all_slow_at: Option<Instant>,
-    /// Whether a review has withdrawn it in favour of younger sends.
+    /// Whether a review withdrew the attempt in favour of newer sends.
     gives_way: bool,
 }
 
-/// An attempt that has ended, and is not recorded yet.
+/// A finished attempt that is not yet recorded in the history.
 pub(super) struct Ended<'s> {
     pub(super) attempt: OpenAttempt<'s>,
-    /// The clock of the send at its beginning.
+    /// The send's stage clock when the attempt started.
     pub(super) before: StageClock,
     pub(super) exchange: Exchange,
 }
@@ -48,7 +49,7 @@ pub(super) struct Ended<'s> {
 #[derive(Clone, Copy)]
 pub(super) enum Step {
     ReviewAt(Instant),
-    /// It begins a further attempt, with this clock.
+    /// Start a hedged attempt, which continues this stage clock.
     Hedge(StageClock),
 }
 
@@ -66,14 +67,14 @@ impl<'s> LiveAttempts<'s> {
         self.attempts.push(Live { attempt, before, response, all_slow_at: None, gives_way: false });
     }
 
-    /// Describes the attempts. `None` if there are none.
+    /// Describes the attempts that a hedged request has to beat. `None` if none is in flight.
     pub(super) fn rival(&self) -> Option<Rival> {
         let latest = &self.attempts.last()?.attempt;
         let brokers = self.attempts.iter().map(|live| live.attempt.wait.broker().clone()).collect();
         Some(Rival { began: latest.wait.began(), health: latest.health, brokers })
     }
 
-    /// Waits until one of the attempts ends. Cancel safe.
+    /// Waits until an attempt completes or fails, and removes it. Cancel safe.
     pub(super) async fn next(&mut self) -> Ended<'s> {
         poll_fn(|context| {
             for (index, live) in self.attempts.iter_mut().enumerate() {
@@ -91,7 +92,7 @@ impl<'s> LiveAttempts<'s> {
         .await
     }
 
-    /// Decides about the latest attempt. `is_another_faster` tells whether a faster broker may be tried.
+    /// Decides whether to wait for, withdraw or hedge the latest attempt. `is_another_faster` returns whether a faster broker may be tried.
     pub(super) fn review(&mut self, now: Instant, is_another_faster: impl FnOnce() -> bool) -> Step {
         let spec = self.spec;
         let Live { attempt, before, response, all_slow_at, gives_way } =
@@ -107,7 +108,7 @@ impl<'s> LiveAttempts<'s> {
         let progress = match stage {
             Stage::AwaitingResponse => Progress::Started { alone, quiet: in_stage },
             Stage::Writing => Progress::Started { alone, quiet: stall },
-            // Nothing is written, so no other request would gain from its place.
+            // The connection is stalled, so giving way would not help any other request.
             _ if stall >= spec.deadline.budget() / 2 => {
                 Progress::Queued { in_stage, start_within, patience: Duration::MAX }
             }
@@ -120,13 +121,13 @@ impl<'s> LiveAttempts<'s> {
         if !is_another_faster {
             *all_slow_at = Some(now);
         }
-        // Brokers that were slow together recover together, but not in the same instant.
+        // Brokers that were slow together recover at about the same time. Allow this one a moment to catch up before hedging.
         let has_faster_broker = is_another_faster && all_slow_at.is_none_or(|at| now - at >= waited / 8);
         match (Overdue { progress, waited, has_faster_broker }).verdict() {
             Verdict::Wait(time) => Step::ReviewAt(now + time),
             verdict @ (Verdict::Withdraw | Verdict::GiveWay) => {
                 *gives_way = verdict == Verdict::GiveWay;
-                // The writer may be faster. The attempt then keeps running.
+                // `next` reports the withdrawal as a failure. If the writer wins the race, the attempt keeps running.
                 response.withdraw();
                 Step::ReviewAt(now + review_interval(waited))
             }
@@ -134,8 +135,7 @@ impl<'s> LiveAttempts<'s> {
         }
     }
 
-    /// Returns `first`, and if that ends the send, all other attempts as well. A confirmed one comes last,
-    /// since the receipt is made from the last attempt.
+    /// Returns the finished attempts. If `first` was confirmed or the deadline has expired, all other attempts are stopped and included. A confirmed attempt comes last, since the receipt is built from the last attempt.
     pub(super) async fn end_with(&mut self, first: Ended<'s>, now: Instant) -> Vec<Ended<'s>> {
         let is_final = first.exchange.outcome.is_ok() || self.spec.deadline.is_expired(now);
         let mut all = vec![first];
@@ -150,7 +150,7 @@ impl<'s> LiveAttempts<'s> {
     }
 }
 
-/// Waits for the time of a review.
+/// Sleeps until a review is due, and lets the readers drain their sockets first.
 pub(super) async fn review_time(spec: &SendSpec<'_>, rival: &Rival, at: Instant) {
     sleep_until(at).await;
     for broker in &rival.brokers {
@@ -159,7 +159,7 @@ pub(super) async fn review_time(spec: &SendSpec<'_>, rival: &Rival, at: Instant)
     }
 }
 
-/// Ends an attempt, because another one was confirmed or the deadline has come.
+/// Stops an attempt because another one was confirmed or the deadline has expired.
 async fn stop(
     spec: &SendSpec<'_>,
     attempt: &OpenAttempt<'_>,
@@ -167,14 +167,15 @@ async fn stop(
     now: Instant,
 ) -> Exchange {
     if spec.deadline.is_expired(now) {
-        // The transport ends it, after a last look into the socket.
+        // The transport times the request out after a last read of the socket.
         return Exchange::read(spec, response.await);
     }
     if now - attempt.wait.began() >= attempt.plan.end_within() {
+        // The attempt was slow enough to be hedged, so it counts as a timeout.
         response.expire();
         return Exchange::read(spec, response.await);
     }
-    // It has not used up its time, so this is not a timeout, and no evidence against its broker.
+    // The attempt still had time, so this is not a timeout and does not count against its broker.
     response.withdraw();
     let certainty = match (&mut response).now_or_never() {
         Some(Err(error)) if error.certainty() == Certainty::NotSent => Certainty::NotSent,

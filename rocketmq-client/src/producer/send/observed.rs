@@ -1,4 +1,4 @@
-//! Sends, as others than their caller observe them: their spans and metrics, and the function that an application has set for all messages.
+//! Instrumentation of sends: spans, metrics, message traces and the `before_send` hook.
 
 use std::{slice, sync::Arc};
 
@@ -23,7 +23,7 @@ use crate::{
 };
 
 impl ProducerState {
-    /// Whether a send needs more than its metrics.
+    /// Whether sends need more instrumentation than metrics.
     #[inline]
     pub(crate) fn is_observed(&self) -> bool {
         self.changes_messages() || self.client.trace.is_some() || span::is_enabled()
@@ -44,7 +44,7 @@ impl ProducerState {
         self.client.log.record(FailedSend { error: error.clone(), client_stalled });
     }
 
-    /// Measures a send of `messages` that has ended.
+    /// Records the metrics of a finished send with this number of `messages`.
     #[inline]
     pub(crate) fn measure<R: Receipt>(&self, messages: usize, result: &Result<R, SendError>) {
         match result {
@@ -62,7 +62,7 @@ impl ProducerState {
     }
 }
 
-/// A send that has begun.
+/// The instrumentation of one send. `end` records the result; dropping it records none.
 pub(crate) struct ObservedSend<'p> {
     pub(crate) producer: &'p ProducerState,
     messages: usize,
@@ -85,12 +85,12 @@ impl<'p> ObservedSend<'p> {
         Self::in_span(producer, messages, span)
     }
 
-    /// The send of `message` that has begun with `span`.
+    /// Resumes the instrumentation of `message` in its existing `span`.
     pub(crate) fn continued(producer: &'p ProducerState, message: &Message, span: Span) -> Self {
         Self::in_span(producer, slice::from_ref(message), span)
     }
 
-    /// The same for several messages.
+    /// Instruments a send of `messages` in an existing `span`.
     pub(crate) fn in_span(producer: &'p ProducerState, messages: &[Message], span: Span) -> Self {
         let traced = match &producer.client.trace {
             Some(trace) if messages.iter().all(|message| trace.includes(message.topic())) => {
@@ -101,14 +101,14 @@ impl<'p> ObservedSend<'p> {
         Self { producer, messages: messages.len(), traced, is_half: false, span }
     }
 
-    /// Begins the send of `message`, and calls the function that the application has set.
+    /// Opens the span for `message`, and [prepares](Self::prepare) the message.
     pub(crate) fn prepared(producer: &'p ProducerState, message: &mut Message) -> Self {
         let observed = Self::begin(producer, slice::from_ref(message));
         observed.prepare(slice::from_mut(message));
         observed
     }
 
-    /// Makes the attempts of this send.
+    /// Runs the send in its span, and records the result.
     pub(crate) async fn confirmed(
         self,
         spec: &SendSpec<'_>,
@@ -119,7 +119,7 @@ impl<'p> ObservedSend<'p> {
         result
     }
 
-    /// Adds the context of the trace, and calls the function that the application has set.
+    /// Injects the trace context, and calls the `before_send` hook.
     pub(crate) fn prepare(&self, messages: &mut [Message]) {
         let _entered = self.producer.changes_messages().then(|| self.span.enter());
         self.producer.client.propagation.inject(messages);

@@ -29,7 +29,7 @@ use crate::{
 
 /// The parts of a request that do not depend on its broker.
 pub(super) struct Payload {
-    /// The encoded properties. `None` if they are the plain ones.
+    /// The encoded properties. `None` if `plain_properties` is all that the message needs.
     properties: Option<String>,
     plain_properties: PlainProperties,
     born_timestamp: i64,
@@ -48,7 +48,7 @@ pub(crate) fn check(spec: &SendSpec<'_>) -> Result<(), SendErrorKind> {
 }
 
 impl Payload {
-    /// Checks everything that can be refused without a request.
+    /// Runs the checks that need no request, and encodes the properties.
     #[inline]
     pub(super) fn new(
         spec: &SendSpec<'_>,
@@ -78,7 +78,7 @@ impl Payload {
             let encoded = properties.get_or_insert_with(|| message_id.as_property().to_owned());
             properties::push(encoded, INSTANCE_ID, [namespace]);
         }
-        // Java's replies do not have it.
+        // Java's replies do not carry this property.
         if let Some(encoded) = &mut properties
             && spec.kind != MessageKind::Reply
         {
@@ -118,8 +118,7 @@ impl Payload {
         Ok(())
     }
 
-    /// Sets or removes the property of the sharding key. A proxy requires it for FIFO topics, and refuses it
-    /// for NORMAL ones.
+    /// Sets or removes the sharding key property. A proxy requires it for FIFO topics, and rejects it for NORMAL topics.
     pub(super) fn set_sharding_key(&mut self, key: Option<&str>) {
         let Some(encoded) = &mut self.properties else { return };
         let is_other = |entry: &&str| entry.split(properties::NAME_END).next() != Some(SHARDING_KEY);
@@ -162,6 +161,5 @@ impl Payload {
     }
 }
 
-/// The longest body that is compressed in the task of the caller, in bytes. A longer one would delay the
-/// other tasks of its thread for too long.
+/// The largest body, in bytes, that is compressed in the caller's task. A larger body would block the thread's other tasks for too long.
 const MAX_INLINE: usize = 16 << 10;

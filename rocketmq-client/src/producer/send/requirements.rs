@@ -1,4 +1,4 @@
-//! What a message needs of its broker. A plain message needs nothing, and does not wait for the broker's version.
+//! Checks that a broker supports the features that a message uses. `attempt.rs` calls this before submitting a request. A plain message skips the check, and so never waits for the broker's version.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::{
     protocol::{code, operation::server_version},
 };
 
+/// Whether the message uses a feature that has to be checked.
 #[inline]
 pub(super) fn exist(spec: &SendSpec<'_>, payload: &Payload) -> bool {
     spec.message.has_timer()
@@ -35,7 +36,7 @@ fn has_newer_codec(payload: &Payload) -> bool {
     payload.compression().is_some_and(|format| format != CompressionFormat::Zlib)
 }
 
-/// Asks `broker` with `options`, and returns the feature whose lack keeps the message from being sent to it.
+/// Queries `broker`, and returns a missing feature that prevents the send. Features that the send can do without only cause a warning.
 pub(super) async fn lack(
     spec: &SendSpec<'_>,
     payload: &Payload,
@@ -50,7 +51,7 @@ pub(super) async fn lack(
     {
         return Ok(Some(lack));
     }
-    // No proxy up to 5.5.0 has the operation, so there is no version to compare with. A reply without fields has no effect anywhere.
+    // No proxy up to 5.5.0 supports replies, so there is no version to compare with. Probe with an empty reply, which has no effect on any server.
     if needs_proxy_for_replies(spec) {
         let reply = Request { code: code::SEND_REPLY_MESSAGE_V2, header: &(), body: Bytes::new() };
         let asked = client.transport.call(&broker.peer, reply, options.deadline.capped(PROXY_TIMEOUT)).await;
@@ -58,7 +59,7 @@ pub(super) async fn lack(
             return Ok(Some(UnsupportedFeature::REPLIES_AT_PROXY));
         }
     }
-    // The broker stores any body. Its consumers are likely to be of its version.
+    // Only warn: the broker stores any body, but its consumers are probably as old as the broker.
     if has_newer_codec(payload)
         && let Err(reason) = version.require(Feature::CODECS)
         && client.log.is_first(Feature::CODECS, &broker.name)
@@ -74,5 +75,5 @@ pub(super) async fn lack(
     Ok(None)
 }
 
-/// How long a proxy may take to say that it lacks an operation. After that the message is sent.
+/// The timeout for probing a proxy's support for replies. If it expires, the message is sent anyway.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,6 @@
-//! Whether a failed attempt is retried, and when.
+//! The retry state of one send.
+//!
+//! `execute.rs` calls `decide` after each attempt, and `allow` and `back_off` before the next. `policy/retry.rs` classifies the failures.
 
 use std::{mem, time::Duration};
 
@@ -19,18 +21,17 @@ use crate::producer::{
     },
 };
 
-/// What the failures of a send leave for its further attempts. Each retry uses up the budget, follows a wait,
-/// or is allowed only once, so a send never spins.
+/// What a send remembers about its failed attempts. Each retry consumes the attempt budget, follows a wait, or is allowed only once, so a send never spins.
 pub(crate) struct Retries {
     budget: AttemptBudget,
     tried: TriedBrokers,
-    /// The one backoff for busy, throttled and overloaded brokers, so that a larger cluster gets no more retries.
+    /// A single backoff for all busy, throttled and overloaded brokers, so that retries do not grow with the cluster's size.
     backoff: Option<Box<Backoff>>,
     /// Whether the message was resent because its broker was going away.
     has_reconnected: bool,
     /// Whether the message was resent with or without its sharding key.
     has_adapted_key: bool,
-    /// Whether a pause was shortened for a last request before the deadline.
+    /// Whether a backoff was already adjusted to fit a final request before the deadline.
     has_had_last_request: bool,
 }
 
@@ -87,7 +88,7 @@ impl Retries {
         if let SendErrorKind::Answer { code: Code::GO_AWAY, .. } = failure.kind
             && let Some((generation, _)) = exchange.carrier
         {
-            // Another server may be at the address already.
+            // Reconnect, since another server may already be listening at the address.
             spec.producer.client.transport.leave(&broker.peer, generation);
             if !mem::replace(&mut self.has_reconnected, true) {
                 decision = Decision::Resend;
@@ -96,7 +97,7 @@ impl Retries {
         if let Some(key) = spec.message.sharding_key()
             && let Some(is_required) = failure.kind.requires_key()
         {
-            // Routes do not contain the type of a topic, so it is learned from this refusal of a proxy.
+            // Routes do not include the topic's type, so it is learned from the proxy's refusal.
             routing.route().set_refuses_sharding_keys(!is_required);
             payload.set_sharding_key(is_required.then_some(key));
             if !mem::replace(&mut self.has_adapted_key, true) {
@@ -112,8 +113,7 @@ impl Retries {
         {
             let refusals = self.backoff.as_ref().map_or(1, |backoff| backoff.refusals + 1);
             let took = now - wait.began();
-            // A slow refusal has waited in a full queue, which early retries would keep full. The retry of an
-            // ordered send adds no load, since it takes the place of the next request.
+            // A slow refusal means that the broker's request queue is full, and early retries would keep it full. Retrying an ordered send adds no load, since it takes the place of its queue's next request.
             let relief = if spec.is_ordered() { Duration::ZERO } else { 2 * took };
             let pause = spec.producer.settings.backoff.after_overload(refusals) + relief;
             let until = now + pause.min(max_pause(spec.deadline.budget()));
@@ -127,8 +127,7 @@ impl Retries {
         Some(decision)
     }
 
-    /// Prepares for the younger messages of a batch that has run out of time. Returns whether they may be
-    /// retried. No response must be outstanding.
+    /// Prepares to retry the newer messages of a batch that timed out, and returns whether attempts are left. Call it only when no response is outstanding.
     pub(crate) fn resume(&mut self) -> bool {
         self.tried.readmit();
         !self.is_exhausted()
@@ -147,7 +146,7 @@ impl Retries {
         }
     }
 
-    /// Fails unless an attempt may follow the one that has ended with `decision`.
+    /// Applies the previous attempt's `decision`. Returns that attempt's failure if no retry is allowed.
     pub(super) async fn allow(
         &mut self,
         spec: &SendSpec<'_>,
@@ -165,7 +164,7 @@ impl Retries {
             }
             Decision::Next(_) if !self.is_exhausted() => routing.update(),
             Decision::Next(RetryAfter::FailedDial) => {
-                // The only request that the send may make was not sent, and the broker may have moved.
+                // The only permitted request was never sent. Allow another try if a new route arrives, since the broker may have moved.
                 routing.replace(history).await?;
                 self.budget.refund();
             }
@@ -174,8 +173,7 @@ impl Retries {
         Ok(())
     }
 
-    /// Waits until the picked broker may be used, at `ready_at`. Returns whether a new route has ended the
-    /// wait. Fails if no time for an attempt would be left, or if the send must not wait.
+    /// Waits until `ready_at`, when the picked broker may be used. Returns `true` if a new route interrupted the wait. Fails if no time would be left for an attempt, or if the send must not wait.
     pub(super) async fn back_off(
         &mut self,
         spec: &SendSpec<'_>,
@@ -184,6 +182,7 @@ impl Retries {
         history: &mut History,
     ) -> Result<bool, SendErrorKind> {
         if spec.when_unreachable == WhenUnreachable::Fail && routing.is_unreachable(&self.tried) {
+            // Fail fast, unless the lookup in progress finds a new route.
             return routing.replace(history).await.map(|()| true);
         }
         let now = history.now();
@@ -192,10 +191,11 @@ impl Retries {
         }
         let mut ready_at = self.fit_pause(spec, ready_at, now);
         if self.budget.left() <= 1 && is_misdirected(&history.last_failure()) {
-            // The broker is not responsible, so the last request waits for another route.
+            // The broker is not responsible for the message, so save the last request for a new route.
             ready_at = ready_at.max(now + MAX_ROUTE_WAIT.min(spec.deadline.remaining(now) / 2));
         }
         let is_in_time = plan::is_worth_starting(spec.deadline.remaining(ready_at));
+        // Even if the backoff outlasts the deadline, wait as long as a new route could still help.
         let end = if is_in_time { ready_at } else { plan::last_start(spec.deadline, now) };
         history.enter_pause();
         let is_renewed = history.wait(spec, routing.renew_until(end)).await?;
@@ -203,21 +203,21 @@ impl Retries {
         if is_renewed || is_in_time { Ok(is_renewed) } else { Err(history.last_failure()) }
     }
 
-    /// Fits a pause until `ready_at` to the deadline, if a broker has refused the message.
+    /// Adjusts the end of a backoff after a refusal, so that one final request fits before the deadline.
     fn fit_pause(&mut self, spec: &SendSpec<'_>, ready_at: Instant, now: Instant) -> Instant {
         let (Some(backoff), Some(deadline)) = (&self.backoff, spec.deadline.at()) else { return ready_at };
         let latest = now + (deadline - now).saturating_sub(backoff.took + MIN_REMAINING);
         if ready_at + backoff.took < latest {
             ready_at
         } else if mem::replace(&mut self.has_had_last_request, true) {
-            // One more would probably expire, and turn a certain refusal into an unknown outcome.
+            // Another request would probably time out, and turn a definite refusal into an unknown outcome.
             deadline
         } else {
-            // Without this request, a broker that recovers during the last pause would cost the send.
+            // Without this request, the send would fail even if the broker recovered during the last backoff.
             latest
         }
     }
 }
 
-/// How long the last request waits for another route at most.
+/// The longest time for which the last request waits for a new route.
 const MAX_ROUTE_WAIT: Duration = Duration::from_secs(5);

@@ -1,4 +1,6 @@
-//! The route of a send: finding it, picking brokers from it, and replacing it when it is outdated.
+//! A send's view of its topic route: looks it up, picks brokers from it, and replaces it when it is outdated.
+//!
+//! The send holds a snapshot from the client's route cache. Lookups run in shared background tasks (`cluster/routes`), so the send can try another broker while the route is refreshed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,28 +30,29 @@ use crate::{
     runtime::time::until,
 };
 
-/// Where the attempts of a send may go. It only waits for a new route after a sign that its own is outdated.
+/// Selects the brokers for a send's attempts.
 pub(super) struct Routing<'s> {
     spec: &'s SendSpec<'s>,
     route: Arc<PublishRoute>,
     /// The only queue that may be used: the caller's choice, or that of the sharding key or lite topic.
     queue: Option<MessageQueue>,
-    /// The place of the send in the rotation over the queues.
+    /// The send's position in the round-robin order of the queues.
     turn: u64,
+    /// Whether a failure suggested that the route is outdated. Only then does the send wait for a new one.
     is_suspect: bool,
 }
 
-/// The live attempts of a send, which the broker of a hedged one has to beat.
+/// The attempts in flight, which a hedged request has to beat.
 pub(super) struct Rival {
-    /// When the latest one began.
+    /// When the latest attempt started.
     pub(super) began: Instant,
-    /// The health of its broker at that time.
+    /// The health of that attempt's broker at the time.
     pub(super) health: Health,
-    /// The brokers of all of them.
+    /// The brokers of all attempts in flight.
     pub(super) brokers: Vec<BrokerAddress>,
 }
 
-/// Whether a send with these settings waits for a missing name server. It does if it would wait for a broker.
+/// Whether a send with these settings waits out a name server outage. The rule is the same as for brokers.
 pub(crate) const fn on_outage(when_unreachable: WhenUnreachable, attempts: Option<u32>) -> OnOutage {
     match (when_unreachable, attempts) {
         (WhenUnreachable::Fail, _) | (_, Some(1)) => OnOutage::Fail,
@@ -88,13 +91,13 @@ impl<'s> Routing<'s> {
         &self.route
     }
 
-    /// The queue of the send, if the route lacks it.
+    /// Returns the send's required queue if it is not in the route.
     #[inline]
     pub(super) fn missing_queue(&self) -> Option<MessageQueue> {
         self.queue.as_ref().filter(|queue| self.route.find(queue).is_none()).cloned()
     }
 
-    /// Looks up the route again, since the `missing` queue may be newer than it.
+    /// Refreshes the route, since the `missing` queue may have been created after the last lookup.
     pub(super) async fn find_queue(
         &mut self,
         missing: MessageQueue,
@@ -129,7 +132,7 @@ impl<'s> Routing<'s> {
         let health = health.with_lagging(latencies, now);
         tried.pick_among(route, *turn, &health, |index| {
             let Some(rival) = rival else { return true };
-            // A broker of which nothing is known has the latency zero, so it is tried.
+            // A hedged request needs a different broker that is much faster and can respond in time. A broker without samples has zero latency, so it qualifies.
             let latency = latencies[index].lock().between(rival.began, now);
             !rival.brokers.contains(&latencies[index].broker)
                 && is_much_faster(latency, now - rival.began)
@@ -154,8 +157,7 @@ impl<'s> Routing<'s> {
         }
     }
 
-    /// Whether the message seems to go through a proxy, which is the name server as well, perhaps under
-    /// another host name.
+    /// Guesses whether the route leads to a proxy: brokers share an address, or use a name server's port. A proxy is also the name server, perhaps under another host name.
     #[cold]
     pub(super) fn seems_proxied(&self) -> bool {
         let name_servers = self.spec.producer.client.routes.name_servers().current();
@@ -164,13 +166,13 @@ impl<'s> Routing<'s> {
             || name_servers.all().iter().any(|server| server.port() == master.port())
     }
 
-    /// Records a sign that the route is outdated, and has it looked up in the background.
+    /// Marks the route as possibly outdated, and requests a background refresh.
     pub(super) fn suspect(&mut self) {
         self.is_suspect = true;
         self.spec.producer.client.routes.request_refresh(self.spec.message.shared_topic());
     }
 
-    /// Whether a newer route lacks `broker`, or has another address for it. If not, the route is looked up.
+    /// Whether a newer route omits `broker` or lists another address for it. Otherwise, requests a refresh.
     #[cold]
     pub(super) fn has_moved(&mut self, broker: &BrokerAddress) -> bool {
         let newer = self.spec.producer.client.routes.replacement(&self.stale());
@@ -182,14 +184,14 @@ impl<'s> Routing<'s> {
         false
     }
 
-    /// Takes a newer route, if one is cached.
+    /// Switches to a newer route, if one is cached.
     pub(super) fn update(&mut self) {
         if let Some(route) = self.spec.producer.client.routes.replacement(&self.stale()) {
             self.route = route;
         }
     }
 
-    /// Waits briefly for the lookup in progress. Unless that brings another route, the send has failed.
+    /// Waits briefly for the lookup in progress, and switches to its route. Without a new route, returns the last attempt's failure.
     pub(super) async fn replace(&mut self, history: &mut History) -> Result<(), SendErrorKind> {
         if !self.is_suspect {
             return Err(history.last_failure());
@@ -204,7 +206,7 @@ impl<'s> Routing<'s> {
         Ok(())
     }
 
-    /// Waits until `end`, or until a suspect route is replaced. Returns whether it was.
+    /// Waits until `end`. Returns `true` early if a suspect route is replaced.
     pub(super) async fn renew_until(&mut self, end: Instant) -> bool {
         let renewed = self.spec.producer.client.routes.renewed(self.stale(), self.spec.deadline);
         self.route = tokio::select! {

@@ -1,4 +1,4 @@
-//! Where the send of one message begins: plain, as a half message, or one-way.
+//! The entry points for sending one message: plain, transactional or one-way. Each builds a [`SendSpec`] for `execute.rs`, unless `auto_batch` passes the message to `batch/auto.rs`.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ pub(crate) async fn send(
     result
 }
 
-/// Sends a message with a span, and in a batch if the producer has them.
+/// Like [`send`], with a span, message traces and the `before_send` hook.
 async fn send_observed(
     producer: &Arc<ProducerState>,
     mut message: Message,

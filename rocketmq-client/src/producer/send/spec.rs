@@ -1,4 +1,4 @@
-//! The description of one send.
+//! The immutable parameters of one send.
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -28,13 +28,13 @@ pub(crate) struct SendSpec<'p> {
     pub(crate) kind: MessageKind,
     /// The queue that the caller has chosen.
     pub(crate) queue: Option<MessageQueue>,
-    /// The name of the broker for the first attempt. Without one, it is the next in turn.
+    /// The name of the broker to try first. `None` means round-robin.
     pub(crate) first_broker: Option<Arc<str>>,
     pub(crate) began: Instant,
     pub(crate) deadline: RequestDeadline,
     pub(crate) duplicates: Duplicates,
     pub(crate) when_unreachable: WhenUnreachable,
-    /// How long an attempt runs alone at most. [`Duration::MAX`] unless the application has set it.
+    /// The time after which an attempt may be hedged. [`Duration::MAX`] unless the application has set it.
     pub(crate) attempt_timeout: Duration,
     /// The maximum number of requests, if the application has set it.
     pub(crate) attempts: Option<u32>,
@@ -54,7 +54,7 @@ pub(crate) enum MessageKind {
     Half,
     /// The sender waits for a reply to the message.
     Request,
-    /// The broker passes the message on to the client of a requester.
+    /// The broker forwards the message to the requester's client.
     Reply,
 }
 
@@ -86,17 +86,17 @@ impl<'p> SendSpec<'p> {
         }
     }
 
-    /// Whether a shutdown keeps the send from beginning. Messages that the batcher has accepted still go out.
+    /// Whether a shutdown prevents the send from starting. Messages that the batcher has accepted are still sent.
     pub(super) fn is_shut_out(&self) -> bool {
         self.producer.member.is_closed() && self.in_progress.is_some()
     }
 
-    /// Whether the later messages of its queue wait in the batcher until it has ended.
+    /// Whether this sends submitted messages with keys, so that its queue's later messages wait for it.
     pub(super) const fn is_ordered(&self) -> bool {
         self.in_progress.is_none() && self.queue.is_some()
     }
 
-    /// Whether a second copy may be sent while the first one is unanswered.
+    /// The duplicates policy for hedged requests, which can be stricter than the policy for retries.
     #[inline]
     pub(super) fn hedging(&self) -> Duplicates {
         // A recall reaches only one copy of a timer message, and brokers would commit both copies of a half
@@ -105,12 +105,12 @@ impl<'p> SendSpec<'p> {
         if is_costly && self.attempt_timeout == Duration::MAX { Duplicates::Forbid } else { self.duplicates }
     }
 
-    /// `None` if the send never gives way to younger ones, since its keys would only be paused by that.
+    /// Returns `None` for an ordered send, which is exempt from load shedding: its failure would pause its keys.
     pub(super) fn load_shedding(&self) -> Option<&LoadShedding> {
         if self.is_ordered() { None } else { Some(&self.producer.load_shedding) }
     }
 
-    /// How long the send keeps its place in a wait queue that it has joined with this time `remaining`.
+    /// How long the send may stay in a wait queue before it gives way to newer sends, if it joined with this time `remaining`.
     #[inline]
     pub(super) fn patience(&self, remaining: Duration) -> Duration {
         self.load_shedding().map_or(Duration::MAX, |it| it.patience(self.deadline.budget(), remaining))
@@ -121,7 +121,7 @@ impl<'p> SendSpec<'p> {
         plan::is_worth_starting(self.deadline.remaining(now)) && !self.producer.member.is_stopped()
     }
 
-    /// The code of its requests.
+    /// The request code.
     pub(super) fn code(&self) -> Code {
         if self.kind == MessageKind::Reply { code::SEND_REPLY_MESSAGE_V2 } else { SendRequest::CODE }
     }

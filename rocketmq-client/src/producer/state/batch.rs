@@ -1,4 +1,8 @@
-//! A batch that a producer makes by itself, from its first message to the outcomes of all.
+//! The shared state of one automatic batch, from its first message until all outcomes are delivered.
+//!
+//! Each message has two halves. The caller of `send` or `submit` waits in a [`BatchSlot`]. The sending task (`batch/unordered.rs` or `batch/ordered.rs`) takes out the [`BatchEntry`], sends it, and wakes the caller through [`Batch::succeed`] or [`Batch::end`]. A message therefore needs no task, channel or timer of its own.
+//!
+//! Cancelling a `send` drops its slot, which withdraws the message.
 
 use std::{
     fmt, mem,
@@ -27,44 +31,43 @@ use crate::{
 
 pub(crate) struct Batch {
     pub(crate) origin: Origin,
-    /// The deadlines of messages that may join: within a tenth of its remaining time from that of the first one.
-    /// `None` for the batch of a queue, which takes all that waits.
+    /// The deadlines that a joining message may have: the first message's deadline, plus or minus a tenth of its remaining time. `None` for a batch with sharding keys, which accepts any deadline.
     deadlines: Option<RangeInclusive<Option<Instant>>>,
-    /// Those of its topic.
+    /// Counts the topic's batches in flight, so that a partly filled batch can wait while the link is busy.
     pub(crate) turns: Arc<Turns>,
     gathered: Mutex<Gathered>,
-    /// Notified when it is to be sent without a further wait.
+    /// Tells the task to send the batch without waiting any longer.
     pub(crate) is_due: Notify,
-    /// Notified when all callers have left.
+    /// Tells the task that all callers have cancelled their sends.
     pub(crate) is_abandoned: Notify,
-    /// The first request that has succeeded, and the numbers of its messages in ascending order. Their callers make their receipts from it.
+    /// The first successful request, and the numbers of its messages in ascending order. Callers build their own receipts from it, without taking the lock.
     stored: OnceLock<(BatchEnd, Vec<usize>)>,
 }
 
 /// How the messages of a batch were given to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// By futures of `send`, whose drop withdraws them.
+    /// Through `send`. Dropping its future withdraws the message.
     Send,
-    /// By `submit`. Such batches are numbered in the order in which they begin.
+    /// Through `submit`. These batches are numbered in creation order, so that `flush` knows which to wait for.
     Submit(u64),
 }
 
 #[derive(Default)]
 struct Gathered {
-    /// The messages that have not been taken out.
+    /// The messages that the task has not taken yet, sorted by number.
     entries: Vec<BatchEntry>,
     bytes: usize,
-    /// By the numbers of the messages.
+    /// Each caller's state, indexed by message number.
     slots: Vec<SlotState>,
-    /// The number of callers that have not left.
+    /// The number of callers that have not cancelled.
     callers: usize,
     has_task: bool,
-    /// Whether no message can join.
+    /// Whether the batch is closed to new messages.
     is_complete: bool,
-    /// The runtimes in which its messages were submitted, except those that have dropped its task.
+    /// The runtimes that submitted messages and can take over the task. A runtime is removed when it drops the task.
     runtimes: Vec<Handle>,
-    /// Whether a request was in flight when its task was dropped.
+    /// Whether the task was dropped with a request in flight.
     was_interrupted: bool,
 }
 
@@ -76,7 +79,7 @@ struct SlotState {
     has_left: bool,
 }
 
-/// The outcome of a message, if it has one that is not in [`Batch::stored`].
+/// A message's individual outcome, if it is not covered by [`Batch::stored`].
 type OwnOutcome = Option<Box<Result<SendReceipt, SendError>>>;
 
 /// A message in a batch.
@@ -86,28 +89,28 @@ pub(crate) struct BatchEntry {
     pub(crate) deadline: RequestDeadline,
     /// Makes a shutdown wait for the message.
     _in_progress: TaskTrackerToken,
-    /// That of a submitted message, which has no future to end it. `None` if nobody listens.
+    /// The tracing span of a submitted message. It is stored here because no caller's future holds it. `None` if the span is disabled.
     pub(crate) span: Option<Box<Span>>,
-    /// Set once a request with it has failed. Boxed, because each byte of an entry costs time.
+    /// The message id, saved after a failed request so that a retry reuses it. Boxed to keep entries cheap to move.
     pub(crate) id: Option<Box<UniqueKey>>,
-    /// An upper bound of its size in a batch, in bytes.
+    /// An upper bound on the message's encoded size, in bytes.
     pub(crate) size: usize,
-    /// The bytes that a submitted message has taken from the window of the link.
+    /// The bytes that a submitted message occupies in the producer's send window.
     pub(crate) charge: u32,
     /// Messages are numbered in the order in which they join.
     number: usize,
 }
 
-/// A request with messages of a batch that has ended.
+/// The result of one request for some or all of a batch's messages.
 pub(crate) struct BatchEnd {
     pub(crate) keys: Vec<UniqueKey>,
     pub(crate) began: Instant,
     pub(crate) result: Result<SendReceipt, SendError>,
-    /// Once some messages have ended before the others: the position in the request of each one that is left.
+    /// The position in the request of each remaining message. `None` until some messages are failed ahead of the others.
     pub(crate) left: Option<Vec<usize>>,
 }
 
-/// The place of a message in a batch, where its caller waits for the outcome.
+/// The caller's handle to its message in a batch, which it polls for the outcome.
 pub(crate) struct BatchSlot {
     pub(crate) batch: Arc<Batch>,
     pub(crate) number: usize,
@@ -147,20 +150,20 @@ impl BatchEntry {
         self.message.sharding_key().unwrap_or_default()
     }
 
-    /// Its outcome as message `index` of a request.
+    /// Builds this message's outcome. `index` is its position among the request's remaining messages.
     pub(crate) fn outcome(&self, index: usize, end: &BatchEnd) -> Result<SendReceipt, SendError> {
         end.of_message(index, self.message.body().len(), self.began, self.deadline)
     }
 }
 
 impl BatchEnd {
-    /// The position in the request of message `index` of those that are left.
+    /// Maps an index among the remaining messages to the position in the request.
     #[inline]
     pub(crate) fn position(&self, index: usize) -> usize {
         self.left.as_ref().map_or(index, |left| left[index])
     }
 
-    /// The result for message `index` of those that are left, whose body has `bytes` bytes.
+    /// Builds the result for the remaining message at `index`, whose body size is `bytes`.
     #[inline]
     fn of_message(
         &self,
@@ -183,12 +186,12 @@ impl BatchEnd {
         receipt.attempts().iter().any(|attempt| attempt.certainty() == Some(Certainty::Refused))
     }
 
-    /// Whether a broker has refused several messages for their size. The producer's limit is below that size now.
+    /// Whether a broker refused a request with several messages as too large. `Sending::request` has then already lowered the producer's size limit.
     pub(crate) fn is_too_large(&self) -> bool {
         self.keys.len() > 1 && self.result.as_ref().is_err_and(|error| error.smaller_batch().is_some())
     }
 
-    /// Whether the batch is stored nowhere, because a broker does not accept one of its messages, or not together with the others.
+    /// Whether a broker rejected one of the messages, or their combination, and no broker can have stored the batch.
     pub(crate) fn is_rejected(&self) -> bool {
         let Err(error) = &self.result else { return false };
         let SendErrorKind::Answer { code, remark } = error.kind() else { return false };
@@ -199,7 +202,7 @@ impl BatchEnd {
 }
 
 impl Batch {
-    /// A batch that begins with `first`, and has room for `expected` messages.
+    /// Creates a batch with capacity for `expected` messages, and returns the slot of `first`.
     pub(super) fn begin(origin: Origin, first: BatchEntry, turns: &Arc<Turns>, expected: usize) -> BatchSlot {
         let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         let at = first.deadline.at();
@@ -219,7 +222,7 @@ impl Batch {
         BatchSlot { batch, number, began, deadline, bytes }
     }
 
-    /// Adds a message. If its deadline differs or the batch would exceed `max_bytes`, that is [closed](Self::close) instead.
+    /// Adds a message. If its deadline differs too much or it does not fit into `max_bytes`, [closes](Self::close) the batch and returns the message.
     #[inline(always)]
     pub(super) fn try_add(
         self: Arc<Self>,
@@ -240,7 +243,7 @@ impl Batch {
         Ok(BatchSlot { batch: self, number, began, deadline, bytes })
     }
 
-    /// Accepts no more messages, and has the batch sent without a further wait.
+    /// Closes the batch to new messages, and tells its task to send it now.
     pub(super) fn close(&self) {
         self.gathered.lock().is_complete = true;
         self.is_due.notify_one();
@@ -255,7 +258,7 @@ impl Batch {
         self.gathered.lock().bytes
     }
 
-    /// Whether the caller is the first to ask, and so has to start the task of the batch.
+    /// Returns `true` to the first caller only, which must then spawn the batch's task.
     pub(crate) fn needs_task(&self) -> bool {
         !mem::replace(&mut self.gathered.lock().has_task, true)
     }
@@ -265,14 +268,14 @@ impl Batch {
         !self.gathered.lock().slots[entry.number].has_left
     }
 
-    /// Accepts no more messages, and takes out those that it has.
+    /// Closes the batch to new messages, and takes all waiting messages.
     pub(crate) fn take(&self) -> Vec<BatchEntry> {
         let mut gathered = self.gathered.lock();
         gathered.is_complete = true;
         mem::take(&mut gathered.entries)
     }
 
-    /// The same for the first messages that have at most `max_bytes` together, and at least one.
+    /// Like [`take`](Self::take), but takes only the leading messages that fit into `max_bytes`, and at least one.
     pub(crate) fn take_up_to(&self, max_bytes: usize) -> Vec<BatchEntry> {
         let mut gathered = self.gathered.lock();
         gathered.is_complete = true;
@@ -287,14 +290,14 @@ impl Batch {
         }
     }
 
-    /// Returns messages that were taken out to their places, unless their callers have left.
+    /// Puts messages back in their original order, except those whose callers have cancelled.
     pub(crate) fn put_back(&self, mut entries: Vec<BatchEntry>) {
         let Gathered { entries: waiting, slots, .. } = &mut *self.gathered.lock();
         waiting.extend(entries.extract_if(.., |entry| !slots[entry.number].has_left));
         waiting.sort_by_key(|entry| entry.number);
     }
 
-    /// Takes the message out if only one has joined, and it is its turn.
+    /// Takes the message if it is the only one that has joined, and the topic's in-flight limit allows another batch.
     pub(crate) fn take_only(&self) -> Option<(BatchEntry, Turn)> {
         let mut gathered = self.gathered.lock();
         if gathered.slots.len() != 1 {
@@ -313,10 +316,10 @@ impl Batch {
         extracted
     }
 
-    /// A runtime that can take over the task of the batch, which the runtime `ended` has dropped: another one that has submitted a message of it.
+    /// Forgets the runtime `ended`, which has dropped the batch's task, and returns another submitter's runtime to take over.
     pub(crate) fn next_runtime(&self, ended: runtime::Id) -> Option<Handle> {
         if thread::panicking() {
-            // The task has failed, and would fail there as well.
+            // The task panicked, and would panic again on another runtime.
             return None;
         }
         let runtimes = &mut self.gathered.lock().runtimes;
@@ -324,13 +327,13 @@ impl Batch {
         runtimes.first().cloned()
     }
 
-    /// Returns messages whose request was dropped in flight.
+    /// Puts back messages whose request was dropped in flight.
     pub(crate) fn put_back_interrupted(&self, entries: Vec<BatchEntry>) {
         self.gathered.lock().was_interrupted = true;
         self.put_back(entries);
     }
 
-    /// Whether a broker may have `entry` from such a request.
+    /// Whether a broker may have stored `entry` through a request that was dropped in flight.
     pub(crate) fn was_interrupted(&self, entry: &BatchEntry) -> bool {
         entry.id.is_some() && self.gathered.lock().was_interrupted
     }
@@ -339,7 +342,7 @@ impl Batch {
         self.gathered.lock().callers > 0
     }
 
-    /// Tells the callers of `entries` that the request with them has succeeded.
+    /// Publishes a successful result, and wakes the callers of `entries`.
     pub(crate) fn succeed(&self, entries: Vec<BatchEntry>, end: BatchEnd) {
         match self.stored.set((end, entries.iter().map(|entry| entry.number).collect())) {
             Ok(()) => {
@@ -347,6 +350,7 @@ impl Batch {
                 let (_, numbers) = self.stored.get().expect("the result was just set");
                 self.wake(numbers.iter().map(|number| (*number, None)));
             }
+            // The batch was sent in parts, and an earlier part occupies `stored`. Build individual receipts.
             Err((end, _)) => {
                 let outcomes =
                     Vec::from_iter(entries.iter().enumerate().map(|(index, it)| it.outcome(index, &end)));
@@ -355,13 +359,13 @@ impl Batch {
         }
     }
 
-    /// Tells the caller of each of `entries` its outcome.
+    /// Stores an individual outcome for each of `entries`, and wakes their callers.
     pub(crate) fn end(
         &self,
         entries: Vec<BatchEntry>,
         outcomes: impl IntoIterator<Item = Result<SendReceipt, SendError>>,
     ) {
-        // The messages are dropped first, and not under the lock.
+        // Collect first, so that the messages are dropped before the lock is taken.
         let ended =
             entries.into_iter().zip(outcomes).map(|(it, outcome)| (it.number, Some(Box::new(outcome))));
         self.wake(Vec::from_iter(ended));
@@ -384,10 +388,10 @@ impl Gathered {
         !self.is_complete && self.bytes + entry.size <= max_bytes
     }
 
-    /// Returns the number of the message.
+    /// Appends the message and returns its number.
     #[inline(always)]
     fn add(&mut self, entry: BatchEntry, origin: Origin) -> usize {
-        // The callers of `send` share a batch only within one runtime.
+        // Only submitted batches need their runtimes recorded: callers of `send` share a batch only within one runtime.
         if origin != Origin::Send
             && let Ok(runtime) = Handle::try_current()
             && self.runtimes.iter().all(|known| known.id() != runtime.id())
@@ -409,7 +413,7 @@ impl BatchSlot {
             Some(stored) => stored,
             None => {
                 let slot = &mut self.batch.gathered.lock().slots[self.number];
-                // The wakers are taken after the success is set.
+                // Check `stored` again under the lock. `succeed` sets it before it takes the wakers, so no wake-up is missed.
                 match (slot.outcome.take(), self.stored()) {
                     (Some(outcome), _) => return Poll::Ready(*outcome),
                     (None, Some(stored)) => stored,
@@ -423,7 +427,7 @@ impl BatchSlot {
         Poll::Ready(end.of_message(index, self.bytes, self.began, self.deadline))
     }
 
-    /// The request that has stored the message, and its position there.
+    /// The shared successful result and this message's index in it, if it covers this message.
     fn stored(&self) -> Option<(&BatchEnd, usize)> {
         let (end, numbers) = self.batch.stored.get()?;
         if numbers.get(self.number) == Some(&self.number) {
@@ -434,9 +438,10 @@ impl BatchSlot {
     }
 }
 
-/// Withdraws the message of a `send`, unless it was taken out of the batch.
+/// Withdraws the message of a cancelled `send`, unless the task has already taken it.
 impl Drop for BatchSlot {
     fn drop(&mut self) {
+        // Submitted and stored messages cannot be withdrawn.
         if self.batch.origin != Origin::Send || self.stored().is_some() {
             return;
         }
@@ -450,6 +455,7 @@ impl Drop for BatchSlot {
         gathered.is_complete |= is_abandoned;
         drop(gathered);
         if is_abandoned {
+            // The task cancels its request and exits.
             self.batch.is_abandoned.notify_one();
         }
     }

@@ -1,7 +1,8 @@
 //! Gathers the messages of `send` and `submit` into batches.
 //!
-//! Messages without a sharding key join the open batch of their topic, and each such batch has a task. Those with a key join the last batch
-//! of their queue. One task sends the batches of a queue in order, and all unfinished messages of a key are in one queue.
+//! A message without a sharding key joins its topic's open batch, and each such batch has its own task (`batch/unordered.rs`). A message with a key joins the last batch of its queue, and one task per queue sends those batches in order (`batch/ordered.rs`). All unfinished messages of a key are in the same queue.
+//!
+//! The [`Batcher`] only does the bookkeeping. Callers use its `join_*` methods and spawn the tasks. The tasks report back through `pause`, `finish` and `batch_finished`. The batcher's lock is always taken before a batch's lock.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -31,24 +32,22 @@ use crate::{
     runtime::sync::Mutex,
 };
 
-/// The limits of the batches that a producer makes by itself
-/// ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).
+/// The limits for automatic batching ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).
 ///
-/// Messages of one topic that [`Producer::send`](crate::Producer::send) gets at the same time share a request and a queue. A
-/// message waits only while four batches of its topic are in flight, up to 20 ms, unless [`max_delay`](Self::max_delay) is set.
-/// This time counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
+/// Concurrent calls of [`Producer::send`](crate::Producer::send) for the same topic share a request and a queue. Unless [`max_delay`](Self::max_delay) is set, a message waits only while four batches of its topic are in flight, and for at most 20 ms. The wait counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
 ///
-/// Each message has its own id, receipt, deadline and error. A broker stores a batch as a whole or not at all, so the outcome of a
-/// batch is that of each message that has not expired before. If the future of a send is dropped before its batch is complete,
-/// the message is not sent. Later it is sent with the others, unless the futures of all of them are dropped.
+/// Each message has its own id, receipt, deadline and error. A broker stores a whole batch or nothing, so all messages that have not expired share the batch's outcome. If a send's future is dropped while its batch is still collecting messages, the message is not sent. After that, it is sent with the others, unless all their futures are dropped.
 ///
-/// These messages have a request of their own: those with a delay, a priority, a lite topic, a sharding key or
-/// [`SendOptions`](crate::SendOptions) other than
-/// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
-/// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches with the same limits, also of messages with sharding keys.
-/// Messages without keys share a batch only if their remaining times differ by at most a tenth. Its attempts end at the first of their
-/// deadlines. The others then wait for its response, or are retried without the expired ones. All messages of a batch that the broker rejects
-/// continue alone. A batch that exceeds the broker's `maxMessageSize` is split, and later batches of the producer are smaller.
+/// A message is sent in its own request if it:
+///
+/// - has a delay, a priority, a lite topic or a sharding key;
+/// - uses [`SendOptions`](crate::SendOptions) other than a deadline;
+/// - goes to a retry topic;
+/// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
+///
+/// [`Producer::submit`](crate::Producer::submit) uses the same limits, and also batches messages with sharding keys.
+///
+/// Messages without keys share a batch only if their remaining times differ by at most a tenth. The request times out at the earliest of their deadlines. The other messages then wait for a late response, or are retried without the expired ones. If the broker rejects a batch, its messages are resent individually. A batch that exceeds the broker's `maxMessageSize` is split, and the producer makes later batches smaller.
 ///
 /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
 ///
@@ -68,7 +67,7 @@ pub struct AutoBatch {
     /// How long a batch waits for further messages after its first one. Default zero: only messages that are ready together
     /// share a batch. Submitted messages wait for at most half of their `timeout`.
     pub max_delay: Duration,
-    /// The maximum size of a batch in bytes, with properties. Default 128 KiB. The producer's `max_message_size` is a limit as well.
+    /// The maximum size of a batch in bytes, including properties. Default 128 KiB. The producer's `max_message_size` also applies.
     pub max_bytes: usize,
     /// The maximum number of messages in a batch. Default 256, minimum 1.
     pub max_messages: usize,
@@ -106,11 +105,11 @@ impl Default for AutoBatch {
 pub(crate) struct Batcher {
     pub(crate) limits: AutoBatch,
     pub(crate) size_limit: SizeLimit,
-    /// The memory for unfinished submitted messages.
+    /// Enforces `max_submitted`, the memory limit for unfinished submitted messages.
     pub(crate) permits: SendPermits,
-    /// Has a permit for each batch of submitted messages without keys that may be in flight, so that no limit of the transport refuses them.
+    /// Limits the submitted batches without keys that are in flight, so that the transport's admission limits do not refuse them.
     pub(crate) requests: Semaphore,
-    /// Notifies its waiters when submitted messages or their batches have finished.
+    /// Wakes waiting `submit` and `flush` calls when submitted messages or batches finish.
     pub(crate) finished: Notify,
     state: Mutex<BatcherState>,
 }
@@ -118,19 +117,19 @@ pub(crate) struct Batcher {
 struct BatcherState {
     topics: TopicTable,
     submitted: Submitted,
-    /// The window of the link to the brokers.
+    /// The link window, which limits unfinished submitted bytes to what the brokers can store in time.
     window: SendWindow,
 }
 
-/// The batches by topic. Topics that have none are removed whenever the table has doubled.
+/// The batches by topic. Idle topics are evicted whenever the table has doubled in size.
 #[derive(Default)]
 struct TopicTable {
     by_name: BTreeMap<Arc<str>, TopicBatches>,
-    /// The number of topics that were left by the last removal.
+    /// The number of topics that survived the last eviction.
     kept: usize,
 }
 
-/// What a flush has to know.
+/// Tracks the submitted batches for `flush`.
 #[derive(Default)]
 struct Submitted {
     /// The number of the next batch.
@@ -145,7 +144,7 @@ struct TopicBatches {
     sent: OpenBatch,
     submitted: OpenBatch,
     turns: Arc<Turns>,
-    /// The batches with keys. A queue is here as long as its task runs.
+    /// The batches with sharding keys. A queue has an entry exactly as long as its task runs.
     ordered: HashMap<MessageQueue, QueueBatches>,
     keys: ShardingKeys,
     /// Whether a proxy has refused a batch with several keys.
@@ -154,8 +153,9 @@ struct TopicBatches {
 
 #[derive(Default)]
 struct QueueBatches {
-    /// At most two, so that a message waits for one request before its own. The first one may be in flight.
+    /// At most two batches, so that a message waits for at most one request before its own. The first may be in flight.
     batches: VecDeque<Arc<Batch>>,
+    /// The wait queue of callers whose messages do not fit into those batches.
     line: WaitingLine,
 }
 
@@ -163,13 +163,13 @@ struct QueueBatches {
 #[derive(Default)]
 struct OpenBatch {
     batch: Weak<Batch>,
-    /// That of all callers of `send`.
+    /// The runtime that this batch's `send` callers share. `None` for submitted messages.
     runtime: Option<runtime::Id>,
-    /// The number of messages that have joined it, and so are expected for the next one.
+    /// The number of messages that have joined, used to preallocate the next batch.
     joined: usize,
 }
 
-/// Who gives a message to the batcher, and whether it may share a request.
+/// Whether a message comes from `send` or `submit`, and whether it may share a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Joining {
     Sent,
@@ -181,15 +181,15 @@ pub(crate) enum Joining {
 pub(crate) enum NotJoined {
     /// Its key is paused.
     Paused(SendErrorKind),
-    /// Its key has unfinished messages for another queue.
+    /// The route has changed, and the key still has unfinished messages in its previous queue.
     Moved,
     Full(FullWindow),
 }
 
-/// The place of a submitted message, and whether it is the first of a batch or a queue that needs a task. The error returns the message.
+/// A submitted message's slot, and whether the caller must spawn the task for its batch or queue. The error hands the message back.
 pub(crate) type JoinResult = Result<(BatchSlot, bool), Box<(BatchEntry, NotJoined)>>;
 
-/// Messages that must not overtake a failed one, each with its failure.
+/// Messages that must not overtake a failed message, each with its `KeyPaused` error.
 type PausedEntries = Vec<(BatchEntry, SendErrorKind)>;
 
 impl Batcher {
@@ -209,14 +209,13 @@ impl Batcher {
         }
     }
 
-    /// The maximum size of a batch that begins now.
+    /// The current size limit for batches.
     #[inline]
     pub(crate) fn max_bytes(&self) -> usize {
         self.limits.max_bytes.min(self.size_limit.get())
     }
 
-    /// Adds the message of a `send` to the open batch of its topic, or to a new one if it does not fit there, or has another `runtime`.
-    /// Returns it if its topic is invalid.
+    /// Adds the message of a `send` to its topic's open batch. Starts a new batch if the message does not fit or comes from another `runtime`. Hands the message back if its topic is invalid.
     #[inline(always)]
     pub(crate) fn join_sent(
         &self,
@@ -232,7 +231,7 @@ impl Batcher {
         Ok(self.join_open(topic, submitted, entry, Joining::Sent, Some(runtime)))
     }
 
-    /// Adds a submitted message without a key to a batch, if the window has room for a caller with these `turns`.
+    /// Adds a submitted message without a key to a batch, if the link window has capacity and no other caller is ahead. `turns` holds the caller's places in the wait queues.
     #[inline(always)]
     pub(crate) fn join_unordered(
         &self,
@@ -250,6 +249,7 @@ impl Batcher {
         };
         window.add(entry.charge);
         let slot = self.join_open(topic, submitted, entry, joining, None);
+        // Spread a full window over several batches, so that all brokers stay busy.
         if let Some(max_bytes) = window.max_request()
             && max_bytes < self.max_bytes()
             && slot.batch.bytes() >= max_bytes
@@ -292,7 +292,7 @@ impl Batcher {
         slot
     }
 
-    /// Adds a submitted message with a key to the batches of `queue`, if both windows have room for a caller with these `turns`.
+    /// Adds a submitted message with a key to the batches of `queue`, if both the queue and the link window have capacity and no other caller is ahead.
     pub(crate) fn join_ordered(
         &self,
         queue: &MessageQueue,
@@ -328,6 +328,7 @@ impl Batcher {
             {
                 return Err(NotJoined::Full(FullWindow::Link(line)));
             }
+            // This check comes last, because it also counts the message as unfinished.
             if topic.keys.begin(entry.key(), queue) { Ok(()) } else { Err(NotJoined::Moved) }
         };
         if let Err(reason) = admit() {
@@ -348,7 +349,7 @@ impl Batcher {
         Ok((slot, needs_task))
     }
 
-    /// Adds a message to the batch `last`. If it does not fit, that is closed, and `begin` gets the message.
+    /// Adds a message to the batch `last`. If it does not fit, closes `last` and calls `begin` to start a new batch.
     #[inline(always)]
     fn add(
         &self,
@@ -368,7 +369,7 @@ impl Batcher {
         slot
     }
 
-    /// The first batch of `queue`. If there is none, the task of the queue has to end.
+    /// Returns the first batch of `queue`. If there is none, removes the queue: its task must then exit, because the next message spawns a new task.
     pub(crate) fn first_of(&self, queue: &MessageQueue) -> Option<Arc<Batch>> {
         self.with_topic(queue.topic(), |topic| {
             let first = topic.ordered.get(queue)?.batches.front().cloned();
@@ -382,7 +383,7 @@ impl Batcher {
     /// The [next runtime](Batch::next_runtime) for the task of `queue`.
     pub(crate) fn next_runtime(&self, queue: &MessageQueue, ended: runtime::Id) -> Option<runtime::Handle> {
         self.with_topic(queue.topic(), |topic| {
-            // Each batch has to forget the runtime, or two ended ones could pass the task back and forth.
+            // Visit every batch, so that each forgets the runtime. Otherwise two runtimes that have shut down could pass the task back and forth.
             let mut next = None;
             for batch in &topic.ordered.get(queue)?.batches {
                 next = next.or(batch.next_runtime(ended));
@@ -391,7 +392,7 @@ impl Batcher {
         })
     }
 
-    /// Records that all messages of `batch` have their outcomes. It is the first one of its `queue`, if it has one.
+    /// Records that all messages of `batch` have their outcomes. If `queue` is given, `batch` must be its first batch, and is removed.
     pub(crate) fn batch_finished(&self, batch: &Batch, queue: Option<&MessageQueue>) {
         let Origin::Submit(number) = batch.origin else { return };
         if let Some(queue) = queue {
@@ -403,8 +404,7 @@ impl Batcher {
         self.finished.notify_waiters();
     }
 
-    /// Records the end of submitted messages, which have keys if they were for a `queue`. If they are stored, `stored` is the end of their
-    /// send.
+    /// Releases the capacity of finished submitted messages, and wakes waiting callers. `queue` is set if the messages have keys, and `stored` if their send succeeded.
     pub(crate) fn finish(
         &self,
         queue: Option<&MessageQueue>,
@@ -412,7 +412,7 @@ impl Batcher {
         stored: Option<&BatchEnd>,
     ) {
         let now = Instant::now();
-        // What a broker has taken only after a refusal does not enlarge the window: it is too large already.
+        // Messages that were stored only after a refusal do not grow the window, which is already too large.
         let request_time = match stored {
             Some(end) if !end.was_stored_after_refusal() => Some(now - end.began),
             _ => None,
@@ -429,7 +429,7 @@ impl Batcher {
         self.finished.notify_waiters();
     }
 
-    /// Has the open batches of submitted messages sent without their delay. Returns the number of the next batch.
+    /// Closes the open batches of submitted messages, so that their tasks skip the delay. Returns the next batch number.
     pub(crate) fn close_submitted(&self) -> u64 {
         let state = self.state.lock();
         let open = state.topics.by_name.values().filter_map(|topic| topic.submitted.batch.upgrade());
@@ -442,7 +442,7 @@ impl Batcher {
         self.state.lock().submitted.failure.get_or_insert_with(|| error.clone());
     }
 
-    /// Pauses the keys of `failed` messages. Takes the later messages of these keys out of the batches of `queue`.
+    /// Pauses the keys of `failed` messages, and removes those keys' later messages from the batches of `queue`. Both happen under one lock, so that no message slips through. The caller fails the returned messages.
     pub(crate) fn pause<'a>(
         &self,
         queue: &MessageQueue,
@@ -467,8 +467,7 @@ impl Batcher {
         })
     }
 
-    /// Waits until the messages that were submitted so far have finished, without their delay. Returns the first failure that no flush has
-    /// returned. Cancel safe.
+    /// Sends the messages submitted so far without their delay, and waits until they have finished. Returns the first failure that no flush has reported yet. Cancel safe.
     pub(crate) async fn flush(&self) -> Result<(), SendError> {
         let end = self.close_submitted();
         loop {
@@ -483,7 +482,7 @@ impl Batcher {
         }
     }
 
-    /// Returns whether the key was paused.
+    /// Resumes `key`, and returns whether it was paused.
     pub(crate) fn resume(&self, topic: &str, key: &str) -> bool {
         self.state.lock().topics.by_name.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
     }
@@ -522,7 +521,7 @@ impl TopicTable {
     #[cold]
     fn add(&mut self, name: &str) -> &mut TopicBatches {
         if self.by_name.len() >= MIN_TOPICS.max(2 * self.kept) {
-            // Each batch has the turns of its topic.
+            // Each live batch holds a clone of its topic's `turns`.
             let has_batches = |topic: &TopicBatches| Arc::strong_count(&topic.turns) > 1;
             self.by_name.retain(|_, it| has_batches(it) || !it.ordered.is_empty() || it.keys.has_paused());
             self.kept = self.by_name.len();
@@ -532,7 +531,7 @@ impl TopicTable {
 }
 
 impl Submitted {
-    /// The origin of a new batch. One of submitted messages is unfinished from now on.
+    /// Returns the origin for a new batch, and registers a submitted batch as unfinished.
     fn origin(&mut self, joining: Joining) -> Origin {
         if joining == Joining::Sent {
             return Origin::Send;
@@ -543,10 +542,11 @@ impl Submitted {
     }
 }
 
-/// How long a batch waits for its turn.
+/// The longest time for which a partly filled batch waits for the topic's batches in flight. This bounds the latency that a slow broker adds to other batches.
 pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
+/// The number of permits in [`Batcher::requests`].
 const MAX_SUBMITTED_REQUESTS: usize = 128;
-/// The number of topics that are kept although they have no batches.
+/// The table size below which idle topics are not evicted.
 const MIN_TOPICS: usize = 64;
 
 #[cfg(test)]

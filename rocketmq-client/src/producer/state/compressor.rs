@@ -1,4 +1,4 @@
-//! Compressing bodies without delaying other tasks.
+//! Compresses large bodies on blocking threads, so that other tasks keep running. Called by `send/payload.rs`.
 
 use std::{num::NonZeroUsize, sync::Arc, thread::available_parallelism};
 
@@ -16,7 +16,7 @@ use crate::{
 /// Compresses the bodies of a producer.
 pub(crate) struct Compressor {
     pub(crate) settings: Compression,
-    /// Has a permit for each processor. More threads that compress would keep the tasks of the runtime from running.
+    /// One permit per processor. More compressing threads would starve the runtime's tasks.
     threads: Arc<Semaphore>,
 }
 
@@ -26,7 +26,7 @@ impl Compressor {
         Self { settings, threads: Arc::new(Semaphore::new(processors)) }
     }
 
-    /// Whether the body of `message` is long enough.
+    /// Whether the body of `message` is large enough to compress.
     pub(crate) fn accepts(&self, message: &Message) -> bool {
         message.body().len() >= self.settings.min_bytes
     }
@@ -37,6 +37,7 @@ impl Compressor {
         let format = self.settings.format;
         let compressing = spawn_blocking(runtime, move || {
             let compressed = compress(&body, format);
+            // The closure owns the permit, because it keeps running if the send is cancelled.
             drop(thread);
             compressed
         });

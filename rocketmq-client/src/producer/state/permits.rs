@@ -1,17 +1,17 @@
-//! The permits of a producer for sends in flight.
+//! A limit on both the number and the total size of messages. A producer has one for `max_submitted`, and one for `max_in_flight` if that is set.
 
 use rocketmq_transport::Limit;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The permits that are left.
+/// The available capacity.
 pub(crate) struct SendPermits {
     sends: Semaphore,
     bytes: Semaphore,
-    /// The bytes of all permits.
+    /// The total byte capacity. A larger message is charged only this much, so that it can be sent alone.
     max_bytes: u32,
 }
 
-/// The permit of a send. Its drop admits the next one.
+/// The capacity that one send holds. Dropping it releases the capacity.
 pub(crate) struct SendPermit<'p> {
     send: SemaphorePermit<'p>,
     bytes: SemaphorePermit<'p>,
@@ -20,26 +20,26 @@ pub(crate) struct SendPermit<'p> {
 impl SendPermits {
     pub(crate) fn new(limit: Limit) -> Self {
         let sends = usize::try_from(limit.requests).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
-        // A send can take this many at most.
+        // `acquire_many` takes a `u32`, and one send must be able to take all bytes.
         let max_bytes = u32::try_from(limit.bytes.min(Semaphore::MAX_PERMITS as u64)).unwrap_or(u32::MAX);
         Self { sends: Semaphore::new(sends), bytes: Semaphore::new(max_bytes as usize), max_bytes }
     }
 
-    /// Waits in turn for a permit for a body of `bytes` bytes.
+    /// Waits in FIFO order for a permit for a body of `bytes` bytes.
     pub(crate) async fn take(&self, bytes: usize) -> SendPermit<'_> {
         let bytes = self.charge(bytes);
-        // Nobody holds bytes and waits, so they are returned.
+        // Acquiring in this order cannot deadlock: a caller that has its bytes waits for nothing else.
         let send = self.sends.acquire().await.expect(NEVER_CLOSED);
         SendPermit { send, bytes: self.bytes.acquire_many(bytes).await.expect(NEVER_CLOSED) }
     }
 
-    /// The same if nobody has to wait.
+    /// Takes a permit if one is available without waiting.
     pub(crate) fn try_take(&self, bytes: usize) -> Option<SendPermit<'_>> {
         let send = self.sends.try_acquire().ok()?;
         Some(SendPermit { send, bytes: self.bytes.try_acquire_many(self.charge(bytes)).ok()? })
     }
 
-    /// Returns the [forgotten](SendPermit::forget) permits for bodies of these sizes.
+    /// Releases the [forgotten](SendPermit::forget) permits for bodies of these sizes.
     pub(crate) fn release(&self, sizes: impl ExactSizeIterator<Item = usize>) {
         self.sends.add_permits(sizes.len());
         self.bytes.add_permits(sizes.map(|bytes| self.charge(bytes) as usize).sum());

@@ -1,4 +1,6 @@
-//! The sharding keys of a topic that have unfinished submitted messages, and those that a failure has paused.
+//! Tracks one topic's sharding keys, to keep submitted messages in order.
+//!
+//! A key stays bound to one queue while it has unfinished messages, and is paused when one of them fails. The batcher accesses this state under its lock.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,8 +14,7 @@ use crate::{
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
 };
 
-/// A sharding key whose messages [`Producer::submit`](crate::Producer::submit) refuses until
-/// [`Producer::resume_key`](crate::Producer::resume_key).
+/// A sharding key that a failure has paused. [`Producer::submit`](crate::Producer::submit) refuses its messages until you call [`Producer::resume_key`](crate::Producer::resume_key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PausedKey {
@@ -21,7 +22,7 @@ pub struct PausedKey {
     pub topic: Arc<str>,
     /// The sharding key.
     pub key: Arc<str>,
-    /// The id of the message whose failure has paused it.
+    /// The id of the message whose failure paused the key.
     pub message_id: Arc<str>,
     /// Whether a broker may have stored that message.
     pub certainty: Certainty,
@@ -29,19 +30,19 @@ pub struct PausedKey {
 
 #[derive(Default)]
 pub(super) struct ShardingKeys {
-    /// The queue and the number of the unfinished messages of each key that has some.
+    /// For each key with unfinished messages: their queue and their count.
     unfinished: HashMap<Box<str>, (MessageQueue, usize)>,
-    /// The id and the certainty of the failed message of each paused key.
+    /// For each paused key: the failed message's id, and whether it may have been stored.
     paused: BTreeMap<Arc<str>, (Arc<str>, Certainty)>,
 }
 
 impl ShardingKeys {
-    /// The failure of a message with `key`, if that is paused.
+    /// Returns the `KeyPaused` error if `key` is paused.
     pub(super) fn pause_of(&self, key: &str) -> Option<SendErrorKind> {
         self.paused.get(key).map(paused)
     }
 
-    /// The same for a new message. All keys count as paused once there are too many.
+    /// Returns the error with which a new message is refused, if any. Once too many keys are paused, all keys are refused.
     pub(super) fn refusal(&self, key: &str) -> Option<SendErrorKind> {
         match self.pause_of(key) {
             // The key itself is not paused, so the error names the failed message of another key.
@@ -75,7 +76,7 @@ impl ShardingKeys {
         !self.paused.is_empty()
     }
 
-    /// Returns whether the key was paused.
+    /// Resumes `key`, and returns whether it was paused.
     pub(super) fn resume(&mut self, key: &str) -> bool {
         self.paused.remove(key).is_some()
     }
@@ -98,5 +99,5 @@ fn paused((message_id, certainty): &(Arc<str>, Certainty)) -> SendErrorKind {
     SendErrorKind::KeyPaused { message_id: Arc::clone(message_id), certainty: *certainty }
 }
 
-/// The number of paused keys at which a topic accepts no message with a key, so that their memory is bounded.
+/// With this many paused keys, a topic refuses all messages with keys, which bounds the memory used.
 const MAX_PAUSED: usize = 1 << 16;

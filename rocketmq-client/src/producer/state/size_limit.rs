@@ -1,10 +1,10 @@
-//! The size of batches that brokers accept, as far as their refusals have shown it.
+//! The brokers' batch size limit, learned from their refusals and shared by all of a producer's batches.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The largest batch that a producer still makes, in bytes. It never grows again: smaller batches cost little.
+/// The maximum batch size in bytes. It never grows again, since smaller batches cost little.
 ///
-/// It publishes nothing else, hence `Relaxed`.
+/// The value synchronises no other memory, hence `Relaxed`.
 #[derive(Debug)]
 pub(crate) struct SizeLimit(AtomicUsize);
 

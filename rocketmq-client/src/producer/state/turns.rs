@@ -1,4 +1,6 @@
-//! Counts the batches of a topic that are in flight, so that a batch which is not full waits for more messages while the link is busy.
+//! Counts a topic's batches in flight, so that a partly filled batch collects more messages while the link is busy.
+//!
+//! The sender of a batch holds a [`Turn`] during the send. Dropping it wakes the waiting batch tasks.
 
 use std::sync::{
     Arc,
@@ -7,7 +9,7 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// The batches without keys of one topic.
+/// A soft limit on one topic's in-flight batches without sharding keys.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     in_flight: AtomicUsize,
@@ -20,7 +22,7 @@ pub(crate) struct Turns {
 pub(crate) struct Turn(Arc<Turns>);
 
 impl Turns {
-    /// The turn of a batch that is full, or may wait no longer. It counts like any other, and so can exceed the limit.
+    /// Takes a turn even beyond the limit, for a batch that is full or may wait no longer.
     pub(crate) fn take(self: &Arc<Self>) -> Turn {
         self.in_flight.fetch_add(1, SeqCst);
         Turn(Arc::clone(self))
@@ -52,5 +54,5 @@ impl Drop for Turn {
     }
 }
 
-/// The number of batches in flight from which on those that are not full wait.
+/// Partly filled batches wait while at least this many batches are in flight.
 const MAX_IN_FLIGHT: usize = 4;

@@ -1,7 +1,8 @@
-//! The windows of `submit`, which keep it from accepting more than the brokers can store within the timeout.
+//! How `submit` waits for its send windows, which keep it from accepting more than the brokers can store within the timeout.
 //!
-//! A producer has one window for its link to the brokers. A queue with keyed messages has only one request in
-//! flight, so it may be far slower than the link. Its window is one further batch.
+//! The *link window* (`cluster/send_window.rs`) limits all of a producer's submitted bytes. A queue with keyed messages has only one request in flight, so it may be far slower than the link. Its *queue window* allows one more batch behind that request.
+//!
+//! Each window has a wait queue, implemented as a fair async mutex. The caller that holds the guard (its *turn*) is first, and only that caller waits for capacity.
 
 use std::pin::pin;
 
@@ -10,14 +11,14 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::cluster::send_window::{WaitingLine, is_first};
 
-/// The window that has no room for a message.
+/// The window that has no capacity for a message, with its wait queue.
 #[derive(Debug)]
 pub(crate) enum FullWindow {
     Queue(WaitingLine),
     Link(WaitingLine),
 }
 
-/// The lines in which a caller is the first.
+/// The guards of the wait queues in which a caller is first. Dropping them admits the next callers.
 #[derive(Debug, Default)]
 pub(crate) struct HeldTurns {
     pub(super) queue: Option<OwnedMutexGuard<()>>,
@@ -25,13 +26,12 @@ pub(crate) struct HeldTurns {
 }
 
 impl HeldTurns {
-    /// Waits until the caller is the first in the line of `window`, and then has to try again. Returns false if it was the first already,
-    /// and has to wait for room. Cancel safe.
+    /// Waits until the caller is first in the wait queue of `window`, and returns `true`: the caller should try to join again. Returns `false` if it was first already, and so has to wait for capacity. Cancel safe.
     pub(crate) async fn advance(&mut self, window: FullWindow) -> bool {
         let (held, line) = match window {
             FullWindow::Link(line) => (&mut self.link, line),
             FullWindow::Queue(line) => {
-                // The first caller of the queue may need the turn at the link.
+                // Avoid a deadlock: the caller ahead in this queue may be waiting for the link's turn.
                 self.link = None;
                 (&mut self.queue, line)
             }
@@ -39,12 +39,13 @@ impl HeldTurns {
         if is_first(held.as_ref(), &line) {
             return false;
         }
+        // Release any guard of another queue before waiting.
         *held = None;
         *held = Some(line.lock_owned().await);
         true
     }
 
-    /// Awaits `other`, and lets the next callers go first if it is not ready at once.
+    /// Awaits `other`. If it is not ready immediately, gives up the turns so that other callers can proceed.
     pub(crate) async fn release_if_pending<T>(&mut self, other: impl Future<Output = T>) -> T {
         let mut other = pin!(other);
         if let Some(output) = poll_immediate(&mut other).await {
