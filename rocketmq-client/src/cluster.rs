@@ -1,6 +1,6 @@
-//! The way to the brokers of a topic, and why there is none.
+//! Topic routes, and the errors of route lookups.
 //!
-//! A client asks the name servers for the route of each topic, and keeps it. A [`RouteError`] is the cause of an operation that had no usable route.
+//! A topic's route lists its brokers and queues. The client fetches routes from the name servers and caches them. An operation that finds no usable route fails with a [`RouteError`] as its cause.
 
 pub(crate) mod address_check;
 pub(crate) mod broker_windows;

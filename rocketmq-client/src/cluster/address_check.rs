@@ -1,4 +1,4 @@
-//! The check that an address still belongs to the broker that a cached route names.
+//! Verifies that an address still belongs to the broker named in a cached route.
 
 use std::{fmt, sync::Arc};
 

@@ -1,8 +1,6 @@
-//! Paces the requests that the consumers of a client make for single messages: copies, send-backs, and changes of the invisible time.
+//! Paces the per-message requests of a client's consumers: copies, send-backs, and changes of the invisible time.
 //!
-//! A failed batch needs one for each of its messages. All at once, they would time out behind each other although the broker carries them out,
-//! and keep the link from sends and commits. So each waits for room in a [`SendWindow`], and its own time begins afterwards. Each broker has
-//! a window, so that a silent one does not hold up the others.
+//! A failed batch needs one such request per message. If all were sent at once, they would queue up and time out even though the broker executes them, and they would crowd out sends and commits. Each request therefore waits for capacity in a [`SendWindow`], and its timeout starts afterwards. Windows are per broker, so that an unresponsive broker does not hold up the others.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,7 +15,7 @@ use super::{
 };
 use crate::{error::operation::OperationError, runtime::sync::Mutex};
 
-/// The windows of a client, by the names of their brokers. Cheap to clone.
+/// A client's windows, by broker name. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BrokerWindows(Arc<Mutex<BTreeMap<Arc<str>, Arc<BrokerWindow>>>>);
 
@@ -25,11 +23,11 @@ pub(crate) struct BrokerWindows(Arc<Mutex<BTreeMap<Arc<str>, Arc<BrokerWindow>>>
 struct BrokerWindow {
     window: Mutex<SendWindow>,
     freed: Notify,
-    /// The last error which has shown that the broker is silent, unreachable or busy.
+    /// The last error that showed the broker to be unresponsive, unreachable or busy.
     failure: watch::Sender<Option<OperationError>>,
 }
 
-/// The room for one request, until this value is dropped.
+/// The capacity that one request holds. Dropping it releases the capacity and wakes the next waiter.
 pub(crate) struct WindowPermit {
     broker: Arc<BrokerWindow>,
     bytes: u32,
@@ -38,10 +36,9 @@ pub(crate) struct WindowPermit {
 }
 
 impl BrokerWindows {
-    /// Waits in turn for room for a request with a body of `bytes`. Cancel safe.
+    /// Waits in FIFO order for capacity for a request with a body of `bytes`. Cancel safe.
     ///
-    /// Fails with the error of a request ahead of it that has found `broker` unavailable. Otherwise each one in the line would wait for
-    /// the timeouts of all before it.
+    /// If an earlier request finds `broker` unavailable meanwhile, fails with that request's error. Otherwise each waiter would sit through the timeouts of all requests ahead of it.
     pub(crate) async fn acquire(
         &self,
         broker: &Arc<str>,
@@ -80,7 +77,7 @@ impl BrokerWindow {
 }
 
 impl WindowPermit {
-    /// Records the end of the request, with its `error` if it has failed.
+    /// Records the request's result, and releases the permit.
     pub(crate) fn end(mut self, error: Option<&OperationError>) {
         match error {
             Some(error) if retry_after(error).is_some() => {
@@ -101,5 +98,5 @@ impl Drop for WindowPermit {
     }
 }
 
-/// The windows are sized for other requests with this much time, which then wait about half a second behind them.
+/// The windows are sized to protect other requests with this timeout, which then queue for about half a second behind the paced requests.
 const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);

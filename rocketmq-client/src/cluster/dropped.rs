@@ -1,13 +1,9 @@
-//! Pulls whose responses Apache's proxy has dropped.
+//! Detects and resends pulls whose responses Apache's proxy has dropped.
 //!
-//! The proxy drops a response, without a sign, while 64 KiB of others wait on its connection (apache/rocketmq#8159). A late response may
-//! also be on its way, so time alone proves nothing. The evidence is a *probe*: a later request for the end of the queue, which takes the same
-//! way and has a short response. If that arrives first, the pull is made again beside the first one.
+//! The proxy silently drops a response while 64 KiB of other responses are queued on the connection (apache/rocketmq#8159). A timeout proves nothing, since the response may just be late. The client therefore sends a *probe*: a request for the queue's end offset, which takes the same path and has a short response. If the probe's response arrives first, the pull is hedged with a second one.
 //!
-//! | the pull | gets a probe |
-//! |---|---|
-//! | asks for stored messages | when its response is overdue: [`DroppedResponses::repeat`] |
-//! | is held by the broker | after a backlog or a drop on its connection: [`DroppedResponses::check_held`] |
+//! - A pull for stored messages is probed when its response is overdue: [`DroppedResponses::repeat`].
+//! - A long poll that the broker holds is probed after a backlog or a drop on its connection: [`DroppedResponses::check_held`].
 
 use std::{future::ready, time::Duration};
 
@@ -23,27 +19,27 @@ use crate::{
     runtime::{futures::BoxFuture, sync::Mutex},
 };
 
-/// What the pulls of a client have seen of the proxy. All its consumers share the connection, and so its drops.
+/// The evidence of dropped responses. It is kept per client, because all its consumers share the connection.
 #[derive(Debug, Default)]
 pub(crate) struct DroppedResponses {
-    /// That of the last pull that was not held.
+    /// The round-trip time of the last pull that the broker did not hold.
     round_trip: Mutex<Duration>,
-    /// When a repeated pull was last answered before the first one.
+    /// When a hedged pull last completed before the original.
     last_drop: Mutex<Option<Instant>>,
     /// Changes whenever the response to a held pull may have been dropped.
     signs: watch::Sender<()>,
 }
 
-/// Sends one probe, and returns the end of the queue.
+/// Sends one probe, and returns the queue's end offset.
 pub(crate) type Probe<'p, 'a> = &'p (dyn Fn() -> BoxFuture<'a, Result<Option<i64>, OperationError>> + Sync);
 
 impl DroppedResponses {
-    /// Whether further pulls in flight would mostly cause further drops.
+    /// Whether responses were dropped recently, so that more pulls in flight would mostly cause more drops.
     pub(crate) fn are_recent(&self) -> bool {
         self.last_drop.lock().is_some_and(|at| at.elapsed() < RECENT)
     }
 
-    /// Records the result of any pull. A backlog with one pull at a time loses no response itself, but can cost the others theirs.
+    /// Records the result of any pull. Reading a backlog can make the proxy drop other pulls' responses, even with only one pull at a time.
     pub(crate) fn record(&self, result: &PullResult) {
         if let Ok((PullStatus::Found(_), response)) = result
             && (response.next_offset < response.max_offset || self.are_recent())
@@ -52,7 +48,7 @@ impl DroppedResponses {
         }
     }
 
-    /// Makes a pull that is not held, and again each time that a probe overtakes it. Calls `on_drop` if a repeat is answered first.
+    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it. Calls `on_drop` if a hedged pull completes first.
     pub(crate) async fn repeat<F: Future<Output = PullResult>>(
         &self,
         send: impl Fn() -> F,
@@ -75,8 +71,7 @@ impl DroppedResponses {
         Ok(response)
     }
 
-    /// Runs beside a pull that is held at `offset`, and ends with what its response should have had. `send` makes the same pull without
-    /// being held.
+    /// Runs concurrently with a long poll at `offset`. If its response seems to be dropped, fetches and returns a replacement. `send` makes the same pull without long polling.
     pub(crate) async fn check_held<F: Future<Output = PullResult>>(
         &self,
         offset: i64,
@@ -95,7 +90,7 @@ impl DroppedResponses {
             signs.mark_unchanged();
             if self.is_missing(offset, probe).await {
                 match send().await? {
-                    // The broker has had no reason to end the held pull.
+                    // There is nothing to deliver, so the broker is rightly still holding the pull.
                     (PullStatus::NotFound, _) => {}
                     response => return Ok(response),
                 }
@@ -117,7 +112,7 @@ impl DroppedResponses {
         }
     }
 
-    /// Sends probes until one has ended, since their responses can be dropped as well. `None` if the server has refused it.
+    /// Sends probes until one completes, since their responses can be dropped too. Returns `None` if the server refuses the probe.
     async fn ask_end(&self, probe: Probe<'_, '_>) -> Result<Option<i64>, OperationError> {
         match first_response(self.patience(), probe, || ready(())).await.0 {
             Err(OperationError::Answer { .. } | OperationError::Unreadable { .. }) => Ok(None),
@@ -125,17 +120,17 @@ impl DroppedResponses {
         }
     }
 
-    /// How long a broker gets for a response before a later one counts as evidence.
+    /// How long to wait for a response before a probe that overtakes it counts as evidence of a drop.
     fn patience(&self) -> Duration {
         let least = if self.last_drop.lock().is_some() { MIN_PATIENCE } else { CHECK_DELAY };
-        // The round trip includes the wait on a full link, for which the probe allows by itself.
+        // Cap the wait: the round trip includes queueing on a saturated link, which delays the probe anyway.
         (2 * *self.round_trip.lock()).clamp(least, 2 * CHECK_DELAY)
     }
 }
 
-/// Calls `send` until one of its requests has ended. Each repeat waits for a growing time, and then for `may_repeat`.
+/// Hedges `send` until one request completes. Each further request waits for a growing delay, and then for `may_repeat`.
 ///
-/// Returns the result, whether it is that of a repeat, and when its request was made.
+/// Returns the result, whether it came from a hedged request, and when that request was sent.
 async fn first_response<F: Future, W: Future<Output = ()>>(
     mut patience: Duration,
     send: impl Fn() -> F,
@@ -157,7 +152,7 @@ async fn first_response<F: Future, W: Future<Output = ()>>(
     }
 }
 
-/// One to two times `time`. Pulls that were dropped together would otherwise meet again.
+/// A random duration between `time` and twice `time`, so that pulls that were dropped together do not collide again.
 fn spread(time: Duration) -> Duration {
     time.mul_f64(1.0 + fastrand::f64())
 }
@@ -166,8 +161,8 @@ pub(crate) const REMEDY: &str = "start the proxy with -Dcom.rocketmq.remoting.wr
                       -Dcom.rocketmq.remoting.write.buffer.low.water.mark=33554432";
 /// The shortest time after which a response is overdue, at a proxy that has dropped one.
 const MIN_PATIENCE: Duration = Duration::from_millis(100);
-/// The same at any other proxy. It also limits the probes of a quiet queue to about one a second.
+/// The shortest time after which a response is overdue, at a proxy without known drops. It also limits an idle queue to about one probe per second.
 const CHECK_DELAY: Duration = Duration::from_millis(600);
-/// How many times rarer those probes are while no drop is seen.
+/// The factor by which idle queues are probed less often while there are no recent drops.
 const DELAYS_WITHOUT_DROPS: usize = 4;
 const RECENT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Querying the index of one broker for a key, until the response is final.
+//! Queries one broker's index for a message key, and retries while the index may be lagging.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// A query for one key. Its clones ask the other brokers.
+/// A query for one key. It is cloned for each broker.
 #[derive(Clone)]
 pub(crate) struct KeyQuery {
     pub(crate) transport: Transport,
@@ -29,13 +29,12 @@ pub(crate) struct KeyQuery {
     pub(crate) key: Arc<str>,
     pub(crate) key_kind: KeyKind,
     pub(crate) deadline: RequestDeadline,
-    /// Cancelled once a broker has the key. The others then do not wait for their index.
+    /// Cancelled once any broker finds the key. The other queries then stop waiting for their indexes.
     pub(crate) found: CancellationToken,
 }
 
 impl KeyQuery {
-    /// Sends requests until `select` takes something from the records of a response, the broker has had nothing for [`INDEX_DELAY`] or has
-    /// refused the query, or there is no time for another request. Records may have other keys, because the index has only hashes.
+    /// Retries until `select` finds a match in a response, the broker has found nothing for [`INDEX_DELAY`] or refuses the query, or time runs out. Responses may contain records with other keys, because the index stores only hashes.
     pub(crate) async fn find<T>(
         &self,
         retry: &mut BrokerRetry<'_>,
@@ -79,7 +78,7 @@ impl KeyQuery {
             topic: self.routes.namespace().qualify(&self.topic),
             key: Cow::Borrowed(&self.key),
             max: max_records.into(),
-            // The whole store: the clocks of the broker and the client may differ.
+            // Search all times, since the broker's and the client's clocks may differ.
             begin: 0,
             end: i64::MAX,
             key_kind,
@@ -97,9 +96,9 @@ fn is_signature_refused(error: &OperationError) -> bool {
 
 /// How long a broker may take to index a message that it has stored.
 const INDEX_DELAY: Duration = Duration::from_secs(1);
-/// The minimum time for a request, if there is as much.
+/// The minimum timeout of one request, if the deadline allows it.
 const MIN_SHARE: Duration = Duration::from_millis(500);
-/// The maximum time for a request.
+/// The maximum timeout of one request.
 const MAX_SHARE: Duration = Duration::from_secs(3);
 /// With less time than this, the broker is not asked again.
 const MIN_TIME_TO_RETRY: Duration = Duration::from_millis(50);

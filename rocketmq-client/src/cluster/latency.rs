@@ -1,8 +1,6 @@
-//! How long each broker keeps sends waiting. Time is an argument.
+//! Tracks each broker's send latency, to avoid slow brokers and to choose targets for hedged requests. Callers pass in the current time.
 //!
-//! The latency of a broker is the time that a recently answered send has taken, or the age of a later one that is
-//! still unanswered, whichever is longer. It is only ever compared with that of other brokers, so a distant or
-//! evenly slow cluster is treated like a fast one.
+//! A broker's latency is the duration of a recently completed send, or the age of a later send that is still waiting, whichever is longer. Latencies are only compared between brokers, so a distant or uniformly slow cluster is treated like a fast one.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +15,7 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The latencies of a client's brokers, which all topics share. An entry lives as long as a route or a send has it.
+/// The latencies of a client's brokers, shared by all topics. An entry lives as long as a route or a send references it.
 #[derive(Debug, Default)]
 pub(crate) struct LatencyTable(Mutex<BTreeMap<BrokerAddress, Weak<BrokerLatency>>>);
 
@@ -28,29 +26,28 @@ pub(crate) struct BrokerLatency {
     latency: Mutex<Latency>,
 }
 
-/// What the sends to one broker have shown. A send is identified by the instant at which its attempt began.
+/// One broker's latency measurements. A send is identified by the instant at which its attempt started.
 #[derive(Debug, Default)]
 pub(crate) struct Latency {
     /// The latest send.
     latest: Option<Instant>,
-    /// The latest send that was answered. Earlier ones say nothing about a send that begins now.
+    /// The latest send that got a response. Earlier sends say nothing about the current latency.
     answered: Option<Instant>,
-    /// The oldest send since `answered` that is known to wait. Only one is kept, so sends that wait for long report
-    /// themselves again.
+    /// The oldest send since `answered` that is known to be waiting. Only one is kept, so long-waiting sends report themselves again.
     waiting: Option<Instant>,
     sample: Option<Sample>,
     /// The last sample that was [`SLOW`].
     slow_sample: Option<Sample>,
-    /// When a send last found the broker responding.
+    /// When a send last received a response.
     heard_at: Option<Instant>,
 }
 
-/// The time that a send has taken.
+/// The measured duration of one send.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     took: Duration,
     ended: Instant,
-    /// Since when each send has taken about as long as the one before it.
+    /// Since when the latency has been stable, with each send taking about as long as the previous one.
     held_since: Instant,
 }
 
@@ -76,7 +73,7 @@ impl BrokerLatency {
 }
 
 impl Latency {
-    /// Records that the send which `began` then is waiting.
+    /// Records that the send that started at `began` is waiting.
     #[inline]
     pub(crate) fn record_waiting(&mut self, began: Instant) {
         self.latest = self.latest.max(Some(began));
@@ -85,7 +82,7 @@ impl Latency {
         }
     }
 
-    /// Records the answer to a send, which `took` the time from `began` to `now`.
+    /// Records the response to a send. `took` is the time from `began` to `now`.
     #[inline(always)]
     pub(crate) fn record_answer(&mut self, began: Instant, took: Duration, now: Instant) {
         if self.answered > Some(began) {
@@ -93,44 +90,44 @@ impl Latency {
         }
         self.answered = Some(began);
         if self.waiting.is_some_and(|oldest| began < oldest) {
-            // One sample for each round trip is enough, and the send that waits gives the next one.
+            // One sample per round trip is enough, and the waiting send will provide the next.
             return;
         }
         self.waiting = None;
         self.add_sample(began, took, now);
     }
 
-    /// Records that a send has ended without an answer. The broker takes at least that long.
+    /// Records that a send stopped waiting without a response. Its wait is a lower bound on the latency.
     pub(crate) fn record_no_answer(&mut self, began: Instant, now: Instant) {
         self.waiting.take_if(|oldest| *oldest == began);
         let waited = now - began;
         let known =
             self.sample.filter(|sample| sample.holds_at(began)).map_or(Duration::ZERO, |sample| sample.took);
-        // A send that has left early does not show that the broker has become faster.
+        // A send that gave up early does not show that the broker has become faster.
         if self.answered <= Some(began) && !is_much_faster(waited, known) {
             self.add_sample(began, waited.max(known), now);
         }
     }
 
-    /// Records that a send has found the broker responding.
+    /// Records that a send received a response.
     pub(crate) const fn record_heard(&mut self, now: Instant) {
         self.heard_at = Some(now);
     }
 
-    /// Lets the broker have its turns again, because it has recovered from an outage.
+    /// Expires the current sample after the broker has recovered from an outage, so that it gets sends again.
     pub(crate) const fn record_recovery(&mut self) {
         if let Some(sample) = &mut self.sample {
             sample.held_since = sample.ended;
         }
     }
 
-    /// The latency at `now`, by what was known at any time from `since` on. Zero if nothing was.
+    /// The latency at `now`, counting a sample that was still valid at `since`. Zero if nothing is known.
     pub(crate) fn between(&self, since: Instant, now: Instant) -> Duration {
         let waited = self.waiting.map_or(Duration::ZERO, |oldest| now - oldest);
         self.sample_at(since).map_or(waited, |sample| sample.took.max(waited))
     }
 
-    /// Whether new sends should go to a broker with the latency `best` instead.
+    /// Whether new sends should avoid this broker in favour of one with the latency `best`. That is the case once its latency has exceeded twice `best` plus [`MIN_LAG`] for at least [`SLOW`].
     #[inline]
     pub(crate) fn lags_behind(&self, best: Duration, now: Instant) -> bool {
         let lags = |latency: Duration| latency > MIN_LAG && is_much_faster(best, latency - MIN_LAG);
@@ -141,14 +138,14 @@ impl Latency {
         (is_waiting || was_slow) && self.latest.is_some_and(|latest| now < latest + MAX_AVOIDANCE)
     }
 
-    /// When a send last found the broker responding.
+    /// When a send last received a response.
     #[inline]
     pub(crate) const fn heard_at(&self) -> Option<Instant> {
         self.heard_at
     }
 
     fn sample_at(&self, at: Instant) -> Option<Sample> {
-        // An old sample stands until the waiting send replaces it. So only that one finds out if the broker is still slow.
+        // An expired sample stays valid while a send is waiting, so that only this one send tests whether the broker is still slow.
         self.sample.filter(|sample| self.waiting.is_some() || sample.holds_at(at))
     }
 
@@ -160,7 +157,7 @@ impl Latency {
         };
         let mut sample = Sample { took, ended, held_since };
         if took >= SLOW {
-            // A broker that stalls again and again counts as slow throughout, despite its quick answers in between.
+            // A broker that stalls repeatedly counts as slow throughout, despite fast responses in between.
             if let Some(earlier) =
                 self.slow_sample.filter(|earlier| began < earlier.ended + 3 * earlier.hold())
             {
@@ -177,8 +174,7 @@ impl Sample {
         self.ended - self.held_since
     }
 
-    /// A latency is believed for as long again as it has held. So one slow answer is soon forgotten, and a broker that
-    /// stays slow is tried less and less often.
+    /// How long the sample stays valid: as long as the latency had been stable. One slow response is thus soon forgotten, and a broker that stays slow is tried less and less often.
     fn hold(&self) -> Duration {
         self.held().min(MAX_AVOIDANCE)
     }
@@ -197,9 +193,9 @@ pub(crate) fn is_much_faster(latency: Duration, other: Duration) -> bool {
 /// How long a broker has to be silent, or slower than others, before sends avoid it. Java clients use the same value
 /// (`MQFaultStrategy`).
 pub(crate) const SLOW: Duration = Duration::from_millis(550);
-/// Brokers within this distance keep equal shares, so that those in another zone still get their part of a topic.
+/// Latency differences up to this value are ignored, so that brokers in another zone still get their share of a topic.
 const MIN_LAG: Duration = Duration::from_millis(200);
-/// The longest time for which a slow broker gets no send.
+/// The longest time for which sends avoid a slow broker. Only a send can show that it has become fast again.
 const MAX_AVOIDANCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which sends give way in an overload.
+//! Load shedding: decides when a waiting send gives way to newer sends.
 //!
-//! A wait queue that is strictly first in, first out would serve only sends that are about to expire, and none
-//! would be confirmed. So a send leaves its queue once its response would come too late. It joins at the back
-//! again if a response shows that it still has a chance, or if it would take capacity from nobody.
+//! Under overload, a strict FIFO queue would serve only sends that are about to expire, and none would be confirmed. A send therefore leaves its wait queue once its response would arrive too late. It rejoins at the back if a recent response shows that it still has a chance, or if no attempt is in flight.
+//!
+//! The allowed wait, the send's *patience*, follows the measured response time. A fixed share of the timeout would confirm nothing once responses take longer than the rest, and would shed bursts that fast brokers could absorb.
 
 use std::{
     pin::pin,
@@ -13,13 +13,12 @@ use std::{
 use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep, timeout};
 
-/// What the attempts of one producer have shown. Times are in nanoseconds. No value publishes anything else,
-/// and a lost sample is harmless, hence `Relaxed`.
+/// One producer's response time measurements, in nanoseconds. No value synchronises other memory, and a lost sample is harmless, hence `Relaxed`.
 #[derive(Debug, Default)]
 pub(crate) struct LoadShedding {
     /// The recent peak of the time from the first byte of a request to its response.
     response_time: AtomicU64,
-    /// The duration of the attempt that was answered last.
+    /// The duration of the last attempt that got a response.
     last_answered: AtomicU64,
     open_attempts: AtomicU64,
 }
@@ -43,9 +42,9 @@ impl LoadShedding {
         self.response_time.store(nanos(response_time).max(peak - peak / PEAK_SAMPLES), Relaxed);
     }
 
-    /// Records an attempt that has `waited` in vain after its first byte.
+    /// Records an attempt that `waited` this long after its first byte without getting a response.
     pub(crate) fn record_no_answer(&self, waited: Duration, budget: Duration) {
-        // The response needs longer than that. Doubling finds its time within a few requests.
+        // The true response time is longer than the wait. Doubling reaches it within a few requests.
         self.response_time.fetch_max(nanos(budget.min(2 * waited)), Relaxed);
     }
 
@@ -80,8 +79,7 @@ impl LoadShedding {
         }
     }
 
-    /// Waits until a send that has given way may join its queue again, or has hardly any time left.
-    /// Returns whether it may. Cancel safe.
+    /// Waits after a send has given way. Returns `true` when it may rejoin its wait queue, or `false` when only [`MIN_MARGIN`] of its time is left. Cancel safe.
     pub(crate) async fn stand_aside(&self, deadline: RequestDeadline) -> bool {
         loop {
             let spare = deadline.remaining(Instant::now()).saturating_sub(MIN_MARGIN);
@@ -91,7 +89,7 @@ impl LoadShedding {
             if nanos(spare) > self.last_answered.load(Relaxed) || self.open_attempts.load(Relaxed) == 0 {
                 return true;
             }
-            // Polling spares every healthy response a notification.
+            // Poll, so that responses on the fast path need not notify anyone.
             sleep(spare.min(deadline.budget() / 32)).await;
         }
     }
@@ -104,10 +102,10 @@ impl LoadShedding {
         let response_time = self.response_time.load(Relaxed);
         let spare = budget.saturating_sub(response_time);
         let margin = (response_time / 4 + nanos(MIN_MARGIN)).min(spare / 2);
-        // If no send seems to have enough time, the youngest ones have the best chance.
+        // If no send seems to have enough time, the newest have the best chance.
         let max_age = (spare - margin).max(budget / 16);
         match max_age.saturating_sub(budget.saturating_sub(remaining)) {
-            // It is too old already. It gives way sooner than the others, so that it stays behind them.
+            // The send is already too old. It gives way sooner than newer sends, so that it stays behind them.
             0 => Duration::from_nanos(max_age.min(remaining) / 2),
             left => Duration::from_nanos(left),
         }
@@ -118,8 +116,7 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The peak fades to about a third within this many responses. Bodies differ in size and sockets accept bytes
-/// in bursts, so single responses vary widely.
+/// The peak decays to about a third within this many responses. Bodies differ in size and sockets accept bytes in bursts, so individual response times vary widely.
 const PEAK_SAMPLES: u64 = 64;
-/// Allows for the delays of timers and tasks.
+/// The time reserved before a deadline for timer and scheduling delays. `MIN_REMAINING` in `producer/policy/plan.rs` is derived from it.
 pub(crate) const MIN_MARGIN: Duration = Duration::from_millis(50);

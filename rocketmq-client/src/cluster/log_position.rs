@@ -1,7 +1,6 @@
-//! Whether a broker has a received message at the position that the message names.
+//! Verifies that a received message's log position is valid at a broker.
 //!
-//! A send-back copies whatever is at a position in the broker's log. But the position in a received message can be one in another file, as
-//! for a compacted topic, or one in the log of another server. Nothing in the message tells, so the broker is asked for the record.
+//! A send-back copies whichever record is at the given position in the broker's log. But a received message's position can refer to another file, as for a compacted topic, or to another server's log. The message does not reveal this, so the client fetches the record and compares it.
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, Transport};
@@ -12,8 +11,7 @@ use crate::{
     protocol::{admin::view_message::ViewMessage, operation},
 };
 
-/// Whether the log of the broker at `peer` has `message`, and nothing else, in the record at its position. The proxy and access control may
-/// refuse the request. Cancel safe.
+/// Whether the record at the message's position at `peer` contains exactly `message`. The proxy and access control may refuse the request. Cancel safe.
 pub(crate) async fn is_at_its_position(
     transport: &Transport,
     peer: &Peer,
@@ -23,7 +21,7 @@ pub(crate) async fn is_at_its_position(
 ) -> Result<bool, OperationError> {
     let topic = namespace.qualify(message.queue().topic());
     let view = ViewMessage { topic: &topic, log_offset: message.log_offset() };
-    // The response has a whole message, which no receipt may wait for.
+    // Use the bulk connection, so that the large response does not delay send confirmations.
     let record = operation::call(&transport.bulk(), peer, &view, Bytes::new(), options).await?;
     Ok(StoredRecord::decode(&record).is_ok_and(|record| message.is_stored_as(&record)))
 }

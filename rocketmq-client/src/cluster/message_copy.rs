@@ -1,8 +1,6 @@
-//! A copy of a received message for a topic of its consumer group. Unlike a send-back, it costs the body on the wire.
+//! Sends a copy of a received message to its group's retry topic or dead-letter queue. Unlike a send-back, this transfers the body.
 //!
-//! While the group holds a queue lock, brokers since 5.1.1 divert a retry to the dead letters, and confirm it all the same. No request tells
-//! of such a lock. So a retry has an invalid timer beside its delay level. A broker drops the timer of a message that has a level, but a
-//! diverted one has lost its level: the broker then refuses it for its timer, and stores nothing (`SendMessageProcessor`, `HookUtils`).
+//! While the group holds a queue lock, brokers since 5.1.1 divert a retry to the dead-letter queue and still report success. No request reveals such a lock. As a guard, a retry carries an invalid timer in addition to its delay level. Brokers normally discard the timer of a message that has a level. Diverting removes the level, so the broker then rejects the invalid timer and stores nothing (`SendMessageProcessor`, `HookUtils`).
 
 use std::{
     borrow::Cow,
@@ -41,7 +39,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct MessageCopy<'a> {
     message: &'a ReceivedMessage,
-    /// Both with the namespace.
+    /// The group and the topic both include the namespace.
     group: Cow<'a, str>,
     original_topic: Cow<'a, str>,
     body: Bytes,
@@ -55,9 +53,9 @@ pub(crate) enum CopyTarget {
     Retry { delay_level: i32 },
     /// `%RETRY%<group>_<topic>`, which POP reads. Brokers need a group `<group>_<topic>` for it, and create one by default.
     PopRetry { delay: Duration, next_attempt: u32 },
-    /// `%DLQ%<group>`, by a send to the retry topic that is over its limit. That needs no further permission, and creates the topic.
+    /// `%DLQ%<group>`, through a send to the retry topic that exceeds the retry limit. This needs no extra permission, and creates the topic.
     DeadLetters,
-    /// `%DLQ%<group>`, by a send to that topic. It needs the permission to send, and a topic that exists or is created by a send.
+    /// `%DLQ%<group>`, through a direct send. This needs send permission, and the topic must exist or be auto-created.
     DeadLetterTopic,
 }
 
@@ -131,7 +129,7 @@ impl<'a> MessageCopy<'a> {
             topic,
             default_topic: DEFAULT_TOPIC.into(),
             default_topic_queue_nums: 1,
-            // The one queue that is read however the topic is resized.
+            // Queue 0 is read no matter how the topic is resized.
             queue_id: 0,
             sys_flag: self.sys_flag,
             born_timestamp: i64::try_from(born.as_millis()).unwrap_or(i64::MAX),
@@ -172,7 +170,7 @@ pub(crate) fn is_locked_out(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { remark, .. } if remark.starts_with(LOCKED_OUT))
 }
 
-/// The body as a producer with default settings compresses it, and its `sysFlag`. Uncompressed, it may exceed the limit of brokers.
+/// Compresses the body with the default compression settings, and returns it with its `sysFlag`. Uncompressed, it might exceed the brokers' size limit.
 async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
     let Compression { format, min_bytes } = Compression::default();
     if body.len() < min_bytes {
@@ -189,15 +187,14 @@ fn is_copied(property: &str) -> bool {
         .any(|names| names.contains(&property))
 }
 
-/// What precedes the remark of a broker that has refused a diverted retry.
+/// The prefix that is added to the remark when a broker rejects a diverted retry.
 const LOCKED_OUT: &str = "the group holds a queue lock, which would make this retry a dead letter";
-/// In each remark about a timer: that it is invalid, or that the broker has no timers.
+/// Occurs in every broker remark about an invalid or unsupported timer.
 const OF_TIMER: &str = "timer message";
 /// The bits of a `sysFlag` that say whether and how a body is compressed (`MessageSysFlag`).
 const COMPRESSION_BITS: i32 = 0x701;
 
-/// Properties about the way of the original through its broker (`MessageConst`). In a copy they would delay or divert it, make it a half
-/// message, or get it refused.
+/// Properties that describe the original's path through its broker (`MessageConst`). They would delay or divert a copy, make it a half message, or get it rejected.
 const OF_THE_RECORD: &[&str] = &[
     properties::CHECK_IMMUNITY,
     properties::HALF_MESSAGE,

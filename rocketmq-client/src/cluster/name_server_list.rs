@@ -20,7 +20,7 @@ pub(crate) use self::peers::{NameServerPeers, parse};
 pub(crate) use self::{fetched::FetchedList, url::ListUrl};
 use crate::error::{build::BuildError, operation::OperationError};
 
-/// Where a client has its name servers from. Cheap to clone.
+/// The source of a client's name server addresses. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) enum NameServerList {
     Fixed(Arc<NameServerPeers>),
@@ -47,7 +47,7 @@ impl NameServerList {
         }
     }
 
-    /// The name servers according to the URL. A fixed list is returned as it is.
+    /// Fetches the name servers from the URL. A fixed list is returned unchanged.
     pub(crate) async fn fetch(&self) -> Result<Arc<NameServerPeers>, OperationError> {
         match self {
             Self::Fixed(peers) => Ok(Arc::clone(peers)),
@@ -56,7 +56,7 @@ impl NameServerList {
         }
     }
 
-    /// Fetches the list at regular intervals. Ends at once if it is fixed, else never.
+    /// Refetches the list periodically, forever. Returns immediately for a fixed list.
     pub(crate) async fn keep_fresh(&self) {
         match self {
             Self::Fixed(_) => {}

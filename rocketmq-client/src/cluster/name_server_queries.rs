@@ -1,4 +1,4 @@
-//! Requests to several name servers at the same time, for routes and for listings.
+//! Concurrent requests to several name servers, for routes and listings.
 
 use rocketmq_transport::Peer;
 use tokio::task::JoinSet;
@@ -8,7 +8,7 @@ use crate::{
     runtime::{futures::boxed, tasks::joined},
 };
 
-/// The requests in flight, and the failures so far. Its drop ends the requests.
+/// The requests in flight, and the failures so far. Dropping it cancels the requests.
 pub(crate) struct NameServerQueries<T> {
     tasks: JoinSet<(Result<T, OperationError>, Peer)>,
     /// The peers that have neither responded nor failed.
@@ -34,7 +34,7 @@ impl<T: Send + 'static> NameServerQueries<T> {
         self.tasks.is_empty()
     }
 
-    /// Waits for the end of the next request. Returns its response, or records its failure. Cancel safe.
+    /// Waits for the next request to finish. Returns its response, or records its failure and returns `None`. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(T, Peer)> {
         let (response, peer) = joined(self.tasks.join_next().await?)?;
         self.pending.retain(|pending| *pending != peer);

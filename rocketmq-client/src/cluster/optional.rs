@@ -1,7 +1,6 @@
-//! Requests that Java's consumers do not make.
+//! Optional requests: those that Java's consumers do not make.
 //!
-//! A hosted service or access control may allow only Java's requests, so a consumer depends on no other one. A server may refuse such a
-//! request, not know it, or never answer it. In each case the consumer goes on with the choice that loses nothing, and warns once.
+//! A hosted service or access control may allow only the Java client's requests, so consumers must not depend on any others. A server may refuse an optional request, not support it, or never respond. The consumer then falls back to the choice that loses no messages, and warns once.
 
 use std::time::Duration;
 
@@ -10,25 +9,24 @@ use rocketmq_transport::{CallOptions, Stage, TransportErrorKind};
 use super::time_limit::until_silence;
 use crate::{error::operation::OperationError, protocol::status::StatusClass};
 
-/// The options of such a request.
+/// The call options for an optional request.
 pub(crate) fn optional_call() -> CallOptions {
     may_stay_unanswered(until_silence())
 }
 
-/// Changes `options` so that a missing response does not count as silence. The transport would otherwise retire the connection, and a
-/// member would lose its registration with it.
+/// Changes `options` so that a missing response does not mark the connection as dead. The transport would otherwise retire the connection, and a group member would lose its registration.
 pub(crate) const fn may_stay_unanswered(mut options: CallOptions) -> CallOptions {
     options.suspend = Duration::MAX;
     options
 }
 
-/// Whether the server has got a request, and its time has ended without a response.
+/// Whether a request was written completely and then timed out.
 pub(crate) fn is_unanswered(error: &OperationError) -> bool {
     matches!(error, OperationError::Transport(error)
         if matches!(error.kind(), TransportErrorKind::DeadlineExpired) && error.stage() == Stage::AwaitingResponse)
 }
 
-/// Whether a server has refused a request, does not know it, or has not answered it. A server that is busy or unreachable may still serve it.
+/// Whether a server refused, does not support or ignored a request. False for a busy or unreachable server, which may still serve it later.
 pub(crate) fn is_unserved(error: &OperationError) -> bool {
     match error {
         OperationError::Answer { code, remark } => {

@@ -1,4 +1,4 @@
-//! Requests about the offsets of one queue, whose results are the same at every version.
+//! Offset requests for one queue, with workarounds that make all broker versions give the same results.
 
 use std::{borrow::Cow, collections::BTreeMap, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
 
@@ -33,7 +33,7 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// A queue at its broker. Names have their namespace. No request is repeated after a failure, and all methods are cancel safe.
+/// A queue at its broker. Names include the namespace. Failed requests are not retried, and all methods are cancel safe.
 #[derive(Clone, Copy)]
 pub(crate) struct QueueOffsets<'a> {
     pub(crate) transport: &'a Transport,
@@ -43,12 +43,12 @@ pub(crate) struct QueueOffsets<'a> {
     pub(crate) topic: &'a str,
     pub(crate) queue_id: i32,
     pub(crate) options: CallOptions,
-    /// Gets each request that ends before its response. Without it, a request is resent if its server is going away.
+    /// Receives the late-response handle of each request that stops waiting for its response. If unset, a request is resent when its server is going away.
     pub(crate) on_late: Option<&'a (dyn Fn(LateAnswer) + Sync)>,
 }
 
 impl<'a> QueueOffsets<'a> {
-    /// For a queue, whose `topic` has the namespace. The requests take no read permit, so an unanswered one delays no commit.
+    /// `topic` is the queue's topic with its namespace. The requests take no read permit, so a missing response does not delay commits.
     pub(crate) fn of(
         transport: &'a Transport,
         log: &'a FailureLogger,
@@ -61,7 +61,7 @@ impl<'a> QueueOffsets<'a> {
         Self { transport, log, peer, broker: queue.broker(), topic, queue_id, options, on_late: None }
     }
 
-    /// The header of a request for this queue without a time.
+    /// Builds a request header for this queue, without a timestamp.
     pub(crate) const fn header<const CODE: i32>(&self) -> OffsetRequest<'_, CODE> {
         let (topic, broker) = (Cow::Borrowed(self.topic), Cow::Borrowed(self.broker));
         OffsetRequest { topic, queue_id: self.queue_id, timestamp: None, boundary: None, broker }
@@ -104,18 +104,16 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// The same queue for a request that Java's consumers do not make, and that a server may therefore ignore. Under a deadline, the request
-    /// gets half of the time that is left. Its missing response neither counts as silence of the server, nor is it awaited later.
+    /// Returns a copy for requests that Java's consumers do not make, and that a server may therefore ignore. Such a request gets half of the remaining time. A missing response does not mark the connection as dead, and is not awaited later.
     fn optional(&self) -> Self {
         let mut options = may_stay_unanswered(self.options);
         options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);
         Self { options, on_late: None, ..*self }
     }
 
-    /// Whether the 0 that an old broker has named is a stored offset.
+    /// Whether an offset of 0 from an old broker was really committed, or stands for no offset.
     ///
-    /// For the lag in time, the broker looks for the message at the stored offset, or at -1. If it finds none, the group has no offset, or
-    /// the first message has expired. The list of all offsets would tell, too, but can be larger than a frame.
+    /// This queries the group's time lag, for which the broker looks up the message at the committed offset, or at -1. If it finds none, either the group has no offset or the first message has expired. Listing all offsets would also work, but the list can exceed the frame limit.
     async fn has_stored_zero(&self, group: &str) -> Result<bool, OperationError> {
         let spans = self.call(&GetTimeSpans { group, topic: self.topic }).await?.0;
         let span = spans.and_then(|spans| {
@@ -127,7 +125,7 @@ impl<'a> QueueOffsets<'a> {
         if !span.lacks_next_message() {
             return Ok(true);
         }
-        // The number of expired messages. They are all that the queue has had if it has no first one.
+        // Count the expired messages. If the queue has no first message, all its messages have expired.
         let expired = match span.min_time_stamp {
             1.. => self.offset::<MinOffset<'_>>(&self.header()).await?,
             _ => self.offset::<MaxOffset<'_>>(&self.header()).await?,
@@ -165,10 +163,9 @@ impl<'a> QueueOffsets<'a> {
         }
     }
 
-    /// An offset that is not past the end that the queue had at `time`. `group` may [read the last message](Self::last_time).
+    /// Returns an offset no greater than the queue's end offset at `time`. May [pull the last message](Self::last_time) as `group`.
     ///
-    /// The clocks of client and broker may differ. But the broker's has reached the time of its last message, so `time` was no longer before
-    /// that than it is ago.
+    /// The client's and the broker's clocks may differ. But the broker's clock has at least reached the last message's store time, so subtracting `time.elapsed()` from that gives a lower bound for `time` on the broker's clock.
     pub(crate) fn end_before<'f>(
         &'f self,
         time: Instant,
@@ -193,10 +190,9 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// When the last message was stored, unless it has expired, and the offsets of the queue, which has had `end` messages.
+    /// Returns the last message's store time, unless it has expired, and the queue's offset range. `end` is the queue's end offset.
     ///
-    /// The statistics of the topic tell that without any effect. A pull is for servers that do not pass them on, such as the proxy: a broker
-    /// notes how far `group` has pulled, and POP may continue there.
+    /// The topic statistics provide this without side effects. A pull is only the fallback for servers that do not serve them, such as the proxy, because the broker records how far `group` has pulled and POP may continue from there.
     async fn last_time(&self, group: &str, end: i64) -> Result<(Option<i64>, Range<i64>), OperationError> {
         let listed = match self.optional().call(&GetTopicStats { topic: self.topic }).await {
             Ok((stats, _)) => stats.unwrap_or_default().offset_table.0,
@@ -212,16 +208,16 @@ impl<'a> QueueOffsets<'a> {
         }
     }
 
-    /// Moves the offset up to which the broker has noted pulls of `group` back to `offset`, or as little before it as possible.
+    /// Rewinds the pull offset that the broker has recorded for `group` to `offset`, or as close before it as possible.
     ///
-    /// No request sets it. It is the next offset of the group's last pull, so this pulls the record before `offset`.
+    /// No request sets that offset directly. It is the next offset of the group's last pull, so this pulls the record before `offset`.
     pub(crate) async fn rewind_pulls(&self, group: &str, offset: i64) -> Result<(), OperationError> {
         let mut step = 1_i64;
         loop {
             let from = offset.saturating_sub(step).max(-1);
             let pull = PullRequest::new(group.into(), self.topic.into(), self.broker, self.queue_id, from);
             let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
-            // The record may end after `offset`: it is a batch, or follows a gap. Before the queue, the next offset is its first one.
+            // Step further back if the record ends after `offset`, because it is a batch or follows a gap. A pull before the queue's start already yields the first offset.
             if response.next_offset <= offset
                 || from < response.min_offset.max(0)
                 || status == PullStatus::OffsetReset
@@ -240,12 +236,11 @@ impl<'a> QueueOffsets<'a> {
         let search =
             SearchOffset { timestamp: Some(time_ms), boundary: boundary.map(Cow::Borrowed), ..self.header() };
         let (offset, version) = self.call(&search).await?;
-        // It is -1 in a queue that never had a message.
+        // The broker returns -1 for a queue that never had a message.
         Ok((offset.map_err(unreadable)?.unwrap_or_default().max(0), version))
     }
 
-    /// The offsets of the messages that were stored before `time_ms`. Reads single messages: from `near` in steps that double, and then
-    /// by bisection. Each read narrows the range in which the end can be.
+    /// Returns the offset range of the messages stored before `time_ms`. Finds its end by reading single messages: an exponential search from `near`, then a binary search.
     fn stored_before(&self, time_ms: i64, near: i64) -> BoxFuture<'_, Result<Range<i64>, OperationError>> {
         boxed(async move {
             let (mut low, mut high, mut next, mut step) = (0, i64::MAX, near, 1_i64);
@@ -270,7 +265,7 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// When the message at `offset` was stored, unless it is outside of the queue, and the offsets of the queue.
+    /// Returns the store time of the message at `offset` (`None` if out of range), and the queue's offset range.
     async fn store_time(
         &self,
         group: &str,
@@ -296,7 +291,7 @@ impl<'a> QueueOffsets<'a> {
         Ok((Some(stored_ms), queue))
     }
 
-    /// Warns that the messages of the queue cannot be read. Returns `error` if a repetition may read them.
+    /// Warns that the search is inexact because the queue's messages cannot be read. Returns `error` instead if a retry may succeed.
     fn accept_inexact(&self, error: OperationError) -> Result<(), OperationError> {
         if may_pass(&error) {
             return Err(error);
@@ -308,7 +303,7 @@ impl<'a> QueueOffsets<'a> {
         Ok(())
     }
 
-    /// Returns the version of the response, too. Behind a proxy it is that of the broker.
+    /// Calls `operation`, and also returns the version in the response. Behind a proxy, that is the broker's version.
     async fn call<O: Operation>(
         &self,
         operation: &O,
@@ -320,7 +315,7 @@ impl<'a> QueueOffsets<'a> {
     fn send<'r>(&'r self, request: Request<'r>) -> BoxFuture<'r, Result<Completed, TransportError>> {
         boxed(async move {
             let Self { transport, peer, options, .. } = *self;
-            // The response to a pull has a whole message, which no receipt may wait for.
+            // Pulls use the bulk connection, so that their large responses do not delay send confirmations.
             let bulk = (request.code == PullRequest::CODE).then(|| transport.bulk());
             let transport = bulk.as_ref().unwrap_or(transport);
             match self.on_late {
@@ -333,11 +328,11 @@ impl<'a> QueueOffsets<'a> {
     }
 }
 
-/// Whether a failure is one of the connection or of the moment, and not the broker's last word.
+/// Whether a failure may be transient.
 fn may_pass(error: &OperationError) -> bool {
     match error {
         OperationError::Transport(_) => true,
-        // A topic may be closed for reading for good.
+        // A topic may be permanently closed for reading.
         OperationError::Answer { code: code::NO_PERMISSION, .. } => false,
         error => retry_after(error).is_some(),
     }

@@ -1,4 +1,4 @@
-//! The limit of reads in flight at each broker.
+//! Limits concurrent offset reads per broker, and serialises conflicting commits.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,7 +20,7 @@ use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 
 /// Limits the reads in flight at each broker. Cheap to clone.
 ///
-/// The consumers of each group have limits of their own, as they would in a client of their own. All other callers of a client share one limit.
+/// Each consumer group has its own limit, as it would with its own client. All other callers of a client share one limit.
 ///
 /// At most one read of a queue is in flight. So a queue whose reads get no response uses one permit, and not all permits
 /// of its broker.
@@ -33,17 +33,16 @@ pub(crate) struct ReadLimits {
 
 type ReadsByBroker = HashMap<(Peer, Reader), Arc<BrokerReads>>;
 
-/// Whose limit a read counts toward: that of the consumers of a group, or with `None` that of all other callers.
+/// The consumer group whose limit a read counts towards, or `None` for the limit that other callers share.
 pub(crate) type Reader = Option<Arc<str>>;
 
-/// What only one request at a time may do at a broker.
+/// An operation that only one request at a time may perform at a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Exclusive {
     Read(MessageQueue),
-    /// An earlier commit could replace a later one.
+    /// Exclusive because an earlier commit could overwrite a later one.
     Commit(MessageQueue),
-    /// A commit that may be the group's first to a topic, for which queue 0 stands. A broker that handles two of these at the same time loses
-    /// one, and confirms both (`ConsumerOffsetManager.commitOffset` in 4.9.7 and 5.5.0).
+    /// A commit that may be the group's first to a topic. Queue 0 represents the topic. A broker that handles two of these concurrently confirms both but loses one (`ConsumerOffsetManager.commitOffset` in 4.9.7 and 5.5.0).
     FirstCommit(MessageQueue),
 }
 
@@ -51,15 +50,15 @@ pub(crate) enum Exclusive {
 #[derive(Debug)]
 struct BrokerReads {
     permits: Arc<Semaphore>,
-    /// What the requests do that have a permit or wait for one.
+    /// The exclusive operations of the requests that hold or await a permit.
     reserved: Mutex<HashSet<Exclusive>>,
-    /// Notified when a read ends.
+    /// Notified when a reservation is released.
     ended: Notify,
-    /// Its receivers are told when a read ends.
+    /// Notifies its receivers when a read finishes.
     activity: watch::Sender<Activity>,
 }
 
-/// Whether the line of reads at a broker moves.
+/// Shows whether a broker's reads are making progress.
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {
     /// The reads that were sent, and whose callers still wait.
@@ -73,16 +72,16 @@ pub(crate) struct AwaitedRead {
     is_answered: bool,
 }
 
-/// The permit for one read. Its drop returns it.
+/// The permit for one read, released on drop.
 #[derive(Debug)]
 pub(crate) struct ReadPermit {
     _reservations: [Option<Reservation>; 2],
     _permit: Option<OwnedSemaphorePermit>,
-    /// Keeps the limit of the permit from being forgotten.
+    /// Keeps the broker's entry from being evicted.
     broker: Arc<BrokerReads>,
 }
 
-/// The right to do something [`Exclusive`]. Its drop returns it.
+/// The right to perform an [`Exclusive`] operation, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     broker: Arc<BrokerReads>,
@@ -111,7 +110,7 @@ impl ReadLimits {
         }
     }
 
-    /// Waits for a permit of `reader` at `peer`, which keeps `reservations`. Permits are granted in the order of the calls. Cancel safe.
+    /// Waits in FIFO order for a permit of `reader` at `peer`. The permit takes over `reservations`. Cancel safe.
     pub(crate) async fn acquire(
         &self,
         peer: &Peer,
@@ -134,7 +133,7 @@ impl ReadLimits {
         ReadPermit { _reservations: reservations, _permit: None, broker: self.broker(peer, reader) }
     }
 
-    /// Waits until `peer` has answered no read of `reader` for [`MAX_SILENCE`], counted from `since` at the earliest. Cancel safe.
+    /// Completes once `peer` has not responded to any read of `reader` for [`MAX_SILENCE`], counted from `since` at the earliest. This times out a queued read only if the wait queue has stalled. Cancel safe.
     pub(crate) async fn silent(&self, peer: &Peer, reader: &Reader, since: Instant) {
         let broker = self.broker(peer, reader);
         let mut activity = broker.activity.subscribe();
@@ -146,7 +145,7 @@ impl ReadLimits {
                 continue;
             }
             if awaited > 0 {
-                // A read can have several requests, or wait behind other responses. So the next one to end decides.
+                // A read can consist of several requests, or be queued behind other responses. Let the next read to finish decide.
                 activity.changed().await.expect("the broker has the sender");
             }
             if activity.borrow().answered_at == answered_at {
@@ -155,7 +154,7 @@ impl ReadLimits {
         }
     }
 
-    /// A number that grows with each call, from which a call takes its starting point.
+    /// Returns an increasing counter, so that successive calls can start with different queues.
     pub(crate) fn next_turn(&self) -> usize {
         // Relaxed: the counter synchronises no other memory.
         self.turns.fetch_add(1, Relaxed)
@@ -176,7 +175,7 @@ impl ReadLimits {
         if let Some(broker) = brokers.get(&key) {
             return Arc::clone(broker);
         }
-        // Brokers that have moved and groups that have ended are not kept.
+        // Evict unused entries, such as those of moved brokers and stopped groups.
         brokers.retain(|_, broker| {
             Arc::strong_count(broker) > 1
                 || broker.activity.borrow().answered_at.is_some_and(|at| at.elapsed() < MAX_SILENCE)
@@ -204,7 +203,7 @@ impl ReadPermit {
 }
 
 impl AwaitedRead {
-    /// Ends a read that has had a response, of any status.
+    /// Completes a read that got a response, with any status.
     pub(crate) fn answered(mut self) {
         self.is_answered = true;
     }

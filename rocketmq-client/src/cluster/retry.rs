@@ -1,4 +1,4 @@
-//! Repeats an operation at one broker, and decides what the broker may have done.
+//! Retries an operation at one broker, and tracks its *certainty*: whether the broker may have executed it.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
     runtime::time::Backoff,
 };
 
-/// The requests of one operation to one broker, with the pauses between them. Follows the broker when it moves.
+/// The retry state of one operation at one broker. Follows the broker to a new address.
 #[derive(Debug)]
 pub(crate) struct BrokerRetry<'a> {
     routes: &'a Routes,
@@ -28,14 +28,14 @@ pub(crate) struct BrokerRetry<'a> {
     peer: Peer,
     deadline: RequestDeadline,
     pauses: Backoff,
-    /// Whether a request may follow one whose outcome is unknown.
+    /// Whether to retry after an unknown outcome.
     repeats_unknown: bool,
-    /// The certainty over all requests so far. One that is in progress counts as unknown.
+    /// The combined certainty of all requests so far. A request in flight counts as unknown.
     certainty: Certainty,
 }
 
 impl<'a> BrokerRetry<'a> {
-    /// For requests until `deadline` to `broker`, which is at `peer` and serves `topic`.
+    /// Prepares retries until `deadline` at `broker`, which is at `peer` and serves `topic`.
     pub(crate) const fn new(
         routes: &'a Routes,
         topic: &'a Arc<str>,
@@ -55,7 +55,7 @@ impl<'a> BrokerRetry<'a> {
         }
     }
 
-    /// Sends no request after one that the broker may have carried out.
+    /// Disables retries after a request that the broker may have executed.
     pub(crate) const fn at_most_once(mut self) -> Self {
         self.repeats_unknown = false;
         self
@@ -84,8 +84,7 @@ impl<'a> BrokerRetry<'a> {
         .await
     }
 
-    /// Calls `request` with the address of the broker until it succeeds, its failure is final, or no time is left. The failure has the
-    /// last error, and the certainty over all requests.
+    /// Calls `request` with the broker's address until it succeeds, fails permanently, or time runs out. The failure contains the last error and the combined certainty of all requests.
     pub(crate) fn run<T, F>(
         &mut self,
         request: impl FnMut(Peer) -> F,
@@ -96,7 +95,7 @@ impl<'a> BrokerRetry<'a> {
         self.run_unless(|_| false, request)
     }
 
-    /// The same, and ends at a failure at which the caller `gives_up`.
+    /// Like [`run`](Self::run), but also stops at an error for which `gives_up` returns true.
     pub(crate) async fn run_unless<T, F>(
         &mut self,
         gives_up: impl Fn(&OperationError) -> bool,
@@ -122,7 +121,7 @@ impl<'a> BrokerRetry<'a> {
         }
     }
 
-    /// Waits until the next request after a failure, unless the broker has another address now. Returns false if none may follow.
+    /// Backs off after a failure, unless the broker has a new address. Returns false if no retry is possible.
     async fn wait(&mut self, error: &OperationError) -> bool {
         let Some(min_pause) = retry_after(error) else { return false };
         if self.follow() {
@@ -138,7 +137,7 @@ impl<'a> BrokerRetry<'a> {
         true
     }
 
-    /// Takes the address of the broker from the cached route. Returns whether it is another one.
+    /// Updates the broker's address from the cached route. Returns whether it changed.
     fn follow(&mut self) -> bool {
         let master = self.routes.master(self.topic, self.broker);
         let Some(moved) = master.filter(|peer| *peer != self.peer) else { return false };
@@ -148,7 +147,7 @@ impl<'a> BrokerRetry<'a> {
 }
 
 impl OperationError {
-    /// Whether the peer may have carried out this request. Earlier requests of the same call are not covered.
+    /// Whether the peer may have executed this request. Earlier requests of the same call are not covered.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         certainty(self)
@@ -156,15 +155,14 @@ impl OperationError {
 }
 
 impl PeerFailure {
-    /// Whether the peer may have carried out the operation all the same. This covers every request of the operation, while
-    /// [`error`](Self::error) is about the last one.
+    /// Whether the peer may have executed the operation despite the failure. This covers all of the operation's requests, while [`error`](Self::error) describes only the last.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         combined(self.earlier, certainty(self.error()))
     }
 }
 
-/// The options of a request until `deadline` that may wait for its admission, and for a dial until the route should be checked.
+/// Options for a request that waits for admission until `deadline`, and for a dial for [`DIAL_WAIT_PER_RETRY`].
 pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
     options.admission = Admission::Wait;
@@ -172,7 +170,7 @@ pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     options
 }
 
-/// The certainty over two failed requests: `Unknown` if one of them is, else `Refused` if one of them is.
+/// Combines the certainties of two failed requests. `Unknown` outranks `Refused`, which outranks `NotSent`.
 pub(crate) const fn combined(one: Certainty, other: Certainty) -> Certainty {
     match (one, other) {
         (Certainty::Unknown, _) | (_, Certainty::Unknown) => Certainty::Unknown,
@@ -194,7 +192,7 @@ pub(crate) fn certainty(error: &OperationError) -> Certainty {
     }
 }
 
-/// The minimum pause before an operation that changes nothing is repeated. `None` if a repetition would fail as well.
+/// The minimum backoff before an idempotent operation is retried. `None` if a retry would fail too.
 pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
     match error {
         error if error.is_permanent() => None,
@@ -219,7 +217,7 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
     }
 }
 
-/// The pauses between the requests of an operation.
+/// The backoff between an operation's requests.
 pub(crate) const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
-/// How long a request waits for a dial before the route is checked for a new address of the broker.
+/// How long each request waits for a dial. It then fails unsent, so that [`BrokerRetry`] can check the route for a new address instead of waiting for an abandoned one.
 const DIAL_WAIT_PER_RETRY: Duration = Duration::from_millis(200);

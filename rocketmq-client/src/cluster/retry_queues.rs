@@ -1,7 +1,6 @@
-//! Whether a broker stores a message that is sent back in a queue that its group reads.
+//! Checks that a broker would store a sent-back message in a queue that the group reads.
 //!
-//! A broker draws the queue from the group's `retryQueueNums`, but never enlarges the retry topic to that number. With 0 it stores
-//! nothing, not even a dead letter. It confirms the request in both cases.
+//! The broker picks a random queue below the group's `retryQueueNums`, but never grows the retry topic to that number. With a value of 0 it stores nothing, not even a dead letter. It reports success in both cases.
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, Transport};
@@ -18,7 +17,7 @@ use crate::{
 /// The `retryQueueNums` of a group at one broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryQueues {
-    /// `None` if the broker does not tell.
+    /// `None` if the broker does not report the setting.
     configured: Option<i32>,
 }
 
@@ -32,7 +31,7 @@ pub(crate) enum SendBackSafety {
 }
 
 impl RetryQueues {
-    /// Reads the settings of `group`, which has the namespace. The proxy and access control may refuse that.
+    /// Reads the settings of `group`, whose name includes the namespace. The proxy and access control may refuse the request.
     pub(crate) fn read<'a>(
         transport: &'a Transport,
         peer: &'a Peer,

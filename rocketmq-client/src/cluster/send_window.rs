@@ -1,7 +1,6 @@
-//! A limit on the bytes that are on their way to brokers, which follows the speed of the link. Time is an argument.
+//! An adaptive limit on the bytes in flight to brokers, similar to a congestion window. It paces `submit` and the consumers' per-message requests. Callers pass in the current time.
 //!
-//! A window has an initial size, plus what the brokers have confirmed in the last quarter of the timeout. So a full window doubles with each
-//! round trip until messages wait for about a quarter of their timeout, and after a pause it is small again.
+//! The window's size is an initial size plus the bytes that brokers confirmed during the last quarter of a timeout. A full window therefore doubles with each round trip until messages wait for about a quarter of their timeout, and shrinks again when idle.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,20 +14,20 @@ use tokio::{
 pub(crate) struct SendWindow {
     initial: usize,
     period: Duration,
-    /// The start of the current period. `None` while no confirmation counts.
+    /// The start of the current period. `None` if there are no recent confirmations.
     period_start: Option<Instant>,
-    /// What was confirmed in the current period, and in those before it.
+    /// The bytes confirmed per period, newest first.
     confirmed: [usize; PERIODS as usize],
-    /// `initial` plus all of `confirmed`. Kept, because each message needs it.
+    /// `initial` plus the sum of `confirmed`, cached because every message needs it.
     size: usize,
     unfinished: usize,
-    /// Whether a caller has found no room since the window was last idle.
+    /// Whether the window has been full since it was last idle.
     was_full: bool,
-    /// Each caller that waits for room has a clone.
+    /// Each waiting caller holds a clone, so the reference count shows whether anyone is waiting.
     line: WaitingLine,
 }
 
-/// The callers that wait for room in a window. The first one holds the lock.
+/// A window's wait queue, implemented as a fair mutex. The first waiter holds the guard, called its *turn*.
 pub(crate) type WaitingLine = Arc<Mutex<()>>;
 
 impl SendWindow {
@@ -48,7 +47,7 @@ impl SendWindow {
         }
     }
 
-    /// Checks that a caller with this `turn` may add `bytes`. An empty window takes a message of any size. The error is the line to wait in.
+    /// Checks that `bytes` fit and that no other caller is ahead. An empty window accepts a message of any size. The error is the wait queue to join.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -62,8 +61,7 @@ impl SendWindow {
         if has_room && is_next(turn, &self.line) { Ok(()) } else { Err(Arc::clone(&self.line)) }
     }
 
-    /// The size at which a request is complete. If a full window left as one request, only one broker would work at a time,
-    /// and none during the round trip. A backlog might then never end.
+    /// The size at which a batch should be closed, once the window has been full. If a full window were sent as one request, only one broker would work at a time, and none during the round trip. A backlog might then never drain.
     #[inline]
     pub(crate) fn max_request(&self) -> Option<usize> {
         if self.was_full { Some(self.size / MIN_REQUESTS) } else { None }
@@ -73,7 +71,7 @@ impl SendWindow {
         self.unfinished += bytes as usize;
     }
 
-    /// Removes messages that have finished at `now`. If a broker has confirmed them, their request took `request_time`.
+    /// Releases the bytes of finished messages. If a broker confirmed them, `request_time` is the request's duration, and the window grows.
     pub(crate) fn remove(&mut self, bytes: usize, request_time: Option<Duration>, now: Instant) {
         self.unfinished -= bytes;
         if self.unfinished == 0 && Arc::strong_count(&self.line) == 1 {
@@ -82,7 +80,7 @@ impl SendWindow {
         let Some(request_time) = request_time else { return };
         self.advance(now);
         self.period_start.get_or_insert(now);
-        // Of a request that took longer than all periods, only the part counts that falls into them.
+        // If the request took longer than all periods together, count only the share that falls within them.
         let share = (self.period * PERIODS).div_duration_f64(request_time).min(1.0);
         self.confirmed[0] = self.confirmed[0].saturating_add((bytes as f64 * share) as usize);
         self.update_size();
@@ -97,7 +95,7 @@ impl SendWindow {
         self.size = self.confirmed.into_iter().fold(self.initial, usize::saturating_add);
     }
 
-    /// Begins a new period for each one that has ended.
+    /// Rotates out the periods that have elapsed.
     fn advance(&mut self, now: Instant) {
         while let Some(end) = self.period_start.and_then(|start| start.checked_add(self.period))
             && end <= now
@@ -110,7 +108,7 @@ impl SendWindow {
     }
 }
 
-/// Whether a caller with this `turn` would overtake nobody in `line`. Each waiting caller has a clone of it.
+/// Whether a caller with this `turn` can proceed without overtaking a waiter. Each waiter holds a clone of `line`.
 #[inline]
 pub(crate) fn is_next(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -> bool {
     Arc::strong_count(line) == 1 || is_first(turn, line)
@@ -122,10 +120,9 @@ pub(crate) fn is_first(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -
 
 /// The initial size of a window for each second of the timeout. A link of 100 kB/s sends that much in a third of the timeout.
 const INITIAL_BYTES_PER_SECOND: f64 = 32_768.0;
-/// The steps in which confirmations are forgotten. With few large ones, a full window would accept nothing after each, and leave the
-/// brokers idle.
+/// The number of steps in which confirmations expire. With a few large steps, a full window would accept nothing after each step, and leave the brokers idle.
 const PERIODS: u32 = 16;
-/// The number of requests among which a full window is divided.
+/// The number of requests over which a full window is spread, to keep all brokers busy.
 const MIN_REQUESTS: usize = 8;
-/// The usual size of the header of a request.
+/// The typical size of a request header.
 pub(crate) const HEADER_BYTES: usize = 300;

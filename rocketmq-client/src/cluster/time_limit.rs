@@ -1,7 +1,6 @@
-//! How long a request may take.
+//! Time limits for application calls and for the client's background requests.
 //!
-//! A timeout that the application has chosen covers its whole call. The client's own limit only guards against a silent peer: each request
-//! has all of it, and continues while its connection delivers the responses before it.
+//! A timeout that the application sets covers its whole call. The client's own limit only guards against an unresponsive peer: each request gets the full limit, and keeps waiting as long as its connection delivers earlier responses.
 
 use std::time::Duration;
 
@@ -10,9 +9,9 @@ use rocketmq_transport::{Admission, CallOptions, ExpiryPolicy, RequestDeadline};
 /// The time limit of an operation, which may have several requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeLimit {
-    /// All requests together have this time.
+    /// One timeout covers all requests.
     Call(Duration),
-    /// Each request lasts until its peer has been silent for [`MAX_SILENCE`]. One that fails is only repeated in the first such time.
+    /// Each request waits until its peer has been silent for [`MAX_SILENCE`]. Failed requests are retried only within that duration from the operation's start.
     Silence,
 }
 
@@ -24,7 +23,7 @@ impl TimeLimit {
         }
     }
 
-    /// Until when an operation that begins now repeats its requests.
+    /// The deadline for the retries of an operation that starts now.
     pub(crate) fn begin(self) -> RequestDeadline {
         RequestDeadline::after(self.time())
     }
@@ -38,7 +37,7 @@ impl TimeLimit {
     }
 }
 
-/// The options for any number of requests that the client makes by itself. They wait for their admission, and for a dial.
+/// Reusable options for the client's background requests, which wait for admission and for a dial.
 pub(crate) fn until_silence() -> CallOptions {
     let mut options = TimeLimit::Silence.apply(TimeLimit::Silence.begin().into());
     options.admission = Admission::Wait;

@@ -1,6 +1,6 @@
 use super::*;
 
-/// What happens to the send that began at the first time, in milliseconds.
+/// What happens to a send. Times are in milliseconds, and the first is the send's start.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Waits(u64),

@@ -1,4 +1,4 @@
-//! A list that is fetched again and again.
+//! A name server list that is fetched from a URL, periodically and on demand.
 
 use std::{fmt, future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{
     runtime::{sync::Mutex, time::until},
 };
 
-/// The name servers that a URL returns. The last list is kept until there is another one.
+/// The name servers that a URL returns. A failed fetch keeps the previous list.
 pub(crate) struct FetchedList {
     url: ListUrl,
     connector: Arc<dyn Connector>,
@@ -23,9 +23,9 @@ pub(crate) struct FetchedList {
 struct State {
     /// Empty until a fetch has succeeded.
     peers: Arc<NameServerPeers>,
-    /// The end of the last fetch, and its result.
+    /// When the last fetch finished, and its result.
     last: Option<(Instant, Fetched)>,
-    /// The fetch in progress. It lasts as long as somebody waits for it.
+    /// The fetch in progress. It is cancelled when its last waiter is dropped.
     fetch: Option<WeakShared<Fetch>>,
 }
 
@@ -42,14 +42,14 @@ impl FetchedList {
         self.url.peer()
     }
 
-    /// The last list. Empty before the first one.
+    /// The most recent list. Empty until a fetch has succeeded.
     pub(super) fn current(&self) -> Arc<NameServerPeers> {
         Arc::clone(&self.state.lock().peers)
     }
 
-    /// Fetches the list. Callers at the same time share one fetch, which does not end with any of them.
+    /// Fetches the list. Concurrent callers share one fetch, which continues as long as any of them waits.
     ///
-    /// Within [`MIN_PAUSE`] after a fetch its result is returned again, so that many failing sends do not cause many requests.
+    /// The result is cached for [`MIN_PAUSE`], so that many failing sends do not cause many requests.
     pub(super) async fn fetch(self: &Arc<Self>) -> Fetched {
         let fetch = match self.recent_or_shared(Instant::now()) {
             Ok(recent) => return recent,
@@ -65,7 +65,7 @@ impl FetchedList {
             return Err(fetch);
         }
         if let Some((ended, result)) = &state.last {
-            // After a timeout there was a pause already.
+            // A timeout has already spaced the requests out.
             let was_silent = matches!(result, Err(OperationError::Silent { .. }));
             if !was_silent && now < *ended + MIN_PAUSE {
                 return Ok(result.clone());
@@ -96,7 +96,7 @@ impl FetchedList {
         result
     }
 
-    /// Replaces the list if `peers` are others.
+    /// Replaces the list if `peers` differs from it.
     fn replace(&self, peers: Vec<Peer>) -> Arc<NameServerPeers> {
         let current = self.current();
         if current.all() == peers {
@@ -108,7 +108,7 @@ impl FetchedList {
         new
     }
 
-    /// Fetches the list at regular intervals. Never ends.
+    /// Refetches the list periodically. Never returns.
     pub(super) async fn keep_fresh(self: &Arc<Self>) {
         loop {
             if let Err(error) = self.fetch().await {

@@ -14,7 +14,7 @@ use rocketmq_transport::{Connector, DialOptions, Excerpt, Peer, PeerError, Reque
 
 use super::{peers::parse, url::ListUrl};
 
-/// Why a URL has returned no list.
+/// Why fetching the list failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("no connection")]

@@ -15,7 +15,7 @@ pub(crate) struct NameServerPeers {
 }
 
 impl NameServerPeers {
-    /// Begins with any of `peers`, so that many clients with the same list do not all ask the same name server.
+    /// Starts at a random peer, so that clients with the same list do not all query the same name server.
     pub(crate) fn new(peers: impl Into<Box<[Peer]>>) -> Self {
         let peers = peers.into();
         let first = fastrand::u64(..) % peers.len().max(1) as u64;
@@ -34,18 +34,18 @@ impl NameServerPeers {
         from.iter().chain(before)
     }
 
-    /// Records that `peer` has responded. It is the first from now on.
+    /// Records that `peer` responded, so that later lookups query it first.
     pub(crate) fn responded(&self, peer: &Peer) {
         if let Some(index) = self.peers.iter().position(|known| known == peer) {
             self.first.store(index, Ordering::Relaxed);
         }
     }
 
-    /// Records that the response of `peer` did not help. If it is the first, the next one is from now on.
+    /// Records that the response of `peer` did not help. If lookups started with it, they now start with the next peer.
     pub(crate) fn did_not_help(&self, peer: &Peer) {
         if let Some(index) = self.peers.iter().position(|known| known == peer) {
             let next = (index + 1) % self.peers.len();
-            // Several lookups can end at the same time with the same response.
+            // Advance only once if concurrent lookups report the same peer.
             let _ = self.first.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }

@@ -27,7 +27,7 @@ impl ListUrl {
             .map_or_else(|| self.uri.path().to_owned(), |query| format!("{}?{query}", self.uri.path()))
     }
 
-    /// The value of the header `Host`.
+    /// The value of the `Host` header.
     pub(super) fn host(&self) -> &str {
         self.uri.authority().map_or("", |authority| authority.as_str())
     }
@@ -54,7 +54,7 @@ impl FromStr for ListUrl {
         if authority.as_str().contains('@') {
             return Err(invalid("a user name is not supported"));
         }
-        // `Authority::port` takes an invalid port for none.
+        // `Authority::port` cannot distinguish an invalid port from a missing one.
         let has_port =
             authority.as_str() != authority.host() && authority.as_str() != format!("{}:", authority.host());
         let address = if has_port { authority.to_string() } else { format!("{}:80", authority.host()) };

@@ -1,4 +1,4 @@
-//! The cached routes of a client.
+//! A client's route cache, and the queries that read it without a lookup.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,10 +27,7 @@ use crate::{
 
 /// The routes of a client. Cheap to clone.
 ///
-/// A topic has at most one lookup at a time. The lookup runs in its own task, so a caller that stops waiting does not
-/// end it for the others. Topics in use are looked up every 30 s ([`keep_fresh`](Self::keep_fresh)), and at once when a
-/// send fails in a way that suggests an outdated route ([`request_refresh`](Self::request_refresh)). A failed lookup
-/// leaves the cached route as it is.
+/// Each topic has at most one lookup in flight. The lookup runs in its own task, so a caller that stops waiting does not cancel it for the others. Topics in use are refreshed every 30 s ([`keep_fresh`](Self::keep_fresh)), and immediately when a failed send suggests an outdated route ([`request_refresh`](Self::request_refresh)). A failed lookup leaves the cached route unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct Routes(pub(super) Arc<RouteCache>);
 
@@ -44,11 +41,11 @@ pub(super) struct RouteCache {
     /// An ordered map, because a few comparisons of short names cost less than hashing one.
     topics: Mutex<BTreeMap<Arc<str>, CachedTopic>>,
     pub(super) changed: Notify,
-    /// When the callers that [wait for a name server](Routes::across_outage) repeat their lookups.
+    /// When the callers that [wait for a name server](Routes::across_outage) retry their lookups.
     pub(super) next_retry: Mutex<Instant>,
 }
 
-/// A route by which a send has failed. The replacement must be another route, with the queue that the send is for.
+/// The route that a failed send used. A replacement must be a different route that contains the send's queue.
 #[derive(Clone, Copy)]
 pub(crate) struct StaleRoute<'a> {
     pub(crate) topic: &'a Arc<str>,
@@ -64,7 +61,7 @@ impl StaleRoute<'_> {
 }
 
 impl Routes {
-    /// Creates an empty cache. Its routes have the addresses of brokers as `addresses` translates them. Lookups run in `tasks`.
+    /// Creates an empty cache. Broker addresses are translated with `addresses` before they are cached. Lookups run in `tasks`.
     pub(crate) fn new(
         servers: NameServers,
         addresses: AddressTranslation,
@@ -82,7 +79,7 @@ impl Routes {
         &self.0.addresses
     }
 
-    /// The namespace of all topics. The names in the cache are those without it.
+    /// The namespace of all topics. Cached topic names do not include it.
     #[inline]
     pub(crate) fn namespace(&self) -> &Namespace {
         &self.0.namespace
@@ -107,8 +104,7 @@ impl Routes {
         latest.filter(|route| stale.is_replaced_by(route))
     }
 
-    /// The brokers of `topic` that have a master, also those that cannot be written. Empty if the topic has no cached
-    /// route.
+    /// The brokers of `topic` that have a master, including read-only ones. Empty if the topic has no cached route.
     pub(crate) fn brokers(&self, topic: &str) -> Vec<BrokerAddress> {
         let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
         let brokers = route.iter().flat_map(|route| &route.broker_datas);
@@ -139,19 +135,19 @@ impl Routes {
         self.topics().get(topic)?.unlisted.get(broker, &self.0.servers.transport)
     }
 
-    /// Whether the name server lacks a broker that still answers, as it does after its own restart.
+    /// Whether a broker still responds although the name server does not list it, as happens after a name server restart.
     pub(crate) fn runs_unlisted(&self, topic: &str, broker: &str) -> bool {
         let Some(master) = self.unlisted_master(topic, broker) else { return false };
         self.0.servers.transport.last_received(&master).is_some_and(|at| at.elapsed() < HEARD_WITHIN)
     }
 
-    /// Whether the cached route lacks the broker of `queue` with all its replicas. The queues of a static topic only move to another one.
+    /// Whether the broker of `queue` and all its replicas are missing from the cached route. Always false for a static topic, whose queues just move to another broker.
     pub(crate) fn lacks_broker(&self, queue: &MessageQueue) -> bool {
         let Some(route) = self.cached_whole(queue.topic()) else { return false };
         route.topic_queue_mapping_by_broker.is_empty() && !route.lists(queue.broker())
     }
 
-    /// The broker to read `topic` from: that with `id` among those named `broker`, else the master, else any replica. Returns its id, too.
+    /// The id and address of the `broker` node to read `topic` from: node `id`, else the master, else any replica.
     pub(crate) fn reader(&self, topic: &str, broker: &str, id: i64) -> Option<(i64, Peer)> {
         let route = self.topics().get(topic)?.route.clone()?;
         let known = route.broker_datas.iter().find(|known| known.broker_name == broker)?;
@@ -159,7 +155,7 @@ impl Routes {
         address(&id).or_else(|| known.broker_addrs.keys().find_map(address))
     }
 
-    /// The replicas of `broker` in the cached route of `topic`, also one that acts as its master. Behind a proxy there are none.
+    /// The replicas of `broker` in the cached route of `topic`, including an acting master. Empty behind a proxy.
     pub(crate) fn replicas(&self, topic: &str, broker: &str) -> BTreeSet<Peer> {
         let Some(route) = self.cached_whole(topic) else { return BTreeSet::new() };
         let Some(known) = route.broker_datas.iter().find(|known| known.broker_name == broker) else {
@@ -208,7 +204,7 @@ impl Routes {
         shared.map(|broker| broker.master.clone()).collect()
     }
 
-    /// Whether the address of a broker is known to be that of a proxy: another broker or a name server has it, too.
+    /// Whether `peer` is known to be a proxy, because several brokers or a name server share the address.
     pub(crate) fn is_proxy(&self, peer: &Peer) -> bool {
         self.name_servers().current().all().contains(peer) || self.proxies().contains(peer)
     }
@@ -223,8 +219,7 @@ impl Routes {
         at_peer.any(|known| *known.name() != broker.name).then(|| own.queue(own.queue_at(0)))
     }
 
-    /// Waits until a route may have a new broker. Only one task may wait at a time. A change before the call ends the
-    /// wait at once.
+    /// Waits until a route may have a new broker. Only one task may wait at a time. Returns immediately if a change happened before the call.
     pub(crate) async fn changed(&self) {
         self.0.changed.notified().await;
     }
@@ -238,5 +233,5 @@ impl Routes {
     }
 }
 
-/// A running broker answers a heartbeat every 30 s, and name servers give up a silent one after 120 s.
+/// How recently an unlisted broker must have responded to count as running. A running broker responds to a heartbeat every 30 s, and name servers drop a silent broker after 120 s.
 const HEARD_WITHIN: Duration = Duration::from_secs(60);

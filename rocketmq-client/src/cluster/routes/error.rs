@@ -1,4 +1,4 @@
-//! Why the route of a topic was not found.
+//! The errors of route lookups.
 
 use std::{error::Error, fmt, sync::Arc};
 
@@ -10,10 +10,9 @@ use crate::{
     protocol::{code, status::is_rejection},
 };
 
-/// The route of a topic was not found. Cheap to clone, because one lookup serves many senders.
+/// No usable route was found for a topic. Cheap to clone, because one lookup serves many senders.
 ///
-/// Its text includes the failures of the name servers and the reasons for each broker, so it has no source.
-/// [`failures`](Self::failures) and [`brokers`](Self::brokers) return them as values.
+/// The `Display` output includes each name server's failure and why each broker is unusable, so `source` returns `None`. Use [`failures`](Self::failures) and [`brokers`](Self::brokers) to inspect them.
 #[derive(Clone)]
 pub struct RouteError(Arc<RouteReport>);
 
@@ -29,12 +28,12 @@ struct RouteReport {
 pub(crate) enum LookupError {
     /// The lookup has failed.
     Failed(RouteError),
-    /// The deadline of the caller came first. Lists the name servers that were asked by then.
+    /// The caller's deadline expired first. Lists the name servers queried by then.
     DeadlineExpired(Vec<PeerFailure>),
 }
 
 impl LookupError {
-    /// The error for a caller that reports an expired deadline as silent name servers.
+    /// Converts to a [`RouteError`], reporting an expired deadline as unavailable name servers.
     pub(crate) fn into_route_error(self, topic: &Arc<str>) -> RouteError {
         match self {
             Self::Failed(error) => error,
@@ -75,7 +74,7 @@ impl RouteError {
         &self.0.topic
     }
 
-    /// The failures of the name servers, in the order in which they ended.
+    /// The name servers' failures, in the order in which they occurred.
     #[must_use]
     pub fn failures(&self) -> &[PeerFailure] {
         &self.0.failures
@@ -83,14 +82,13 @@ impl RouteError {
 
     /// The brokers in the route, each with the reason why messages cannot be sent to it.
     ///
-    /// Empty unless the kind is [`RouteErrorKind::NoUsableBroker`], and also for that kind if the route has no brokers.
+    /// Empty unless the kind is [`RouteErrorKind::NoUsableBroker`] and the route lists brokers.
     #[must_use]
     pub fn brokers(&self) -> &[UnusableBroker] {
         &self.0.brokers
     }
 
-    /// Whether waiting alone does not help: the topic does not exist, all name servers reject the request or the TLS handshake, or
-    /// the name server is [a proxy in local mode](OperationError::LocalProxy).
+    /// Whether retrying alone cannot help: the topic does not exist, all name servers reject the request or the TLS handshake, or the name server is [a proxy in local mode](OperationError::LocalProxy).
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self.kind() {
@@ -103,8 +101,7 @@ impl RouteError {
         }
     }
 
-    /// Whether a server is missing that may come back: the master of a broker, or any name server that can say something
-    /// about the topic.
+    /// Whether the cause is an outage that may be temporary: a broker has no master, or no name server could say whether the topic exists.
     pub(super) fn is_outage(&self) -> bool {
         if self.brokers().iter().any(|broker| matches!(broker.defect(), BrokerDefect::NoMaster { .. })) {
             return true;
@@ -113,7 +110,7 @@ impl RouteError {
         !errors.clone().any(has_no_route) && errors.any(may_pass)
     }
 
-    /// Whether an operator has closed the topic for writing. The other causes are faults that may pass.
+    /// Whether an operator has closed the topic for writing. Other causes may be transient.
     pub(super) fn is_intended(&self) -> bool {
         !self.brokers().is_empty() && self.brokers().iter().all(|broker| broker.defect().is_intended())
     }
@@ -137,7 +134,7 @@ impl RouteError {
         FailureList { name_servers: &self.0.failures, brokers: &self.0.brokers }
     }
 
-    /// Always [`Stage::Route`]. Each request to a name server has a stage of its own.
+    /// Always [`Stage::Route`]. The individual name server requests report their own stages.
     #[must_use]
     pub fn stage(&self) -> Stage {
         Stage::Route
@@ -155,14 +152,14 @@ pub(super) fn has_no_route(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { code: code::TOPIC_NOT_EXIST, .. })
 }
 
-/// Whether the failure of a name server can end without a change of any setting.
+/// Whether a name server's failure may clear without a configuration change.
 fn may_pass(error: &OperationError) -> bool {
     if is_rejection(error) {
         return false;
     }
     match error {
         OperationError::Transport(error) => match error.kind() {
-            // The port has another protocol.
+            // The port speaks another protocol.
             TransportErrorKind::ConnectionLost(CloseCause::Malformed(_)) => false,
             TransportErrorKind::BackingOff { source, .. } => {
                 let cause = source.get_ref().and_then(|cause| cause.downcast_ref());
@@ -191,7 +188,7 @@ impl fmt::Display for RouteError {
     }
 }
 
-/// The text is bounded, while a route may have any number of brokers.
+/// Prints a bounded summary, since a route may list any number of brokers.
 impl fmt::Debug for RouteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "RouteError({:?})", ErrorChain::new(self))
@@ -204,12 +201,10 @@ impl Error for RouteError {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum RouteErrorKind {
-    /// Every name server that responded has no route for the topic, nor for the topic whose settings new topics
-    /// inherit.
+    /// The name servers have no route for the topic, nor for the default topic from which brokers auto-create topics.
     #[error("topic not found")]
     TopicNotFound,
-    /// The topic has a route, but no broker in it has both a master and a writable queue. [`RouteError::brokers`] has
-    /// the reason for each broker.
+    /// The topic has a route, but none of its brokers has both a master and a writable queue. [`RouteError::brokers`] returns the reason for each broker.
     #[error("no writable broker")]
     NoUsableBroker,
     /// No name server has returned a usable response.
@@ -254,5 +249,5 @@ impl fmt::Display for FailureList<'_> {
     }
 }
 
-/// The maximum number of brokers in a text.
+/// The maximum number of brokers that an error message lists.
 const MAX_BROKERS: usize = 8;

@@ -1,4 +1,4 @@
-//! Finding the route of a topic: in the cache, or by a lookup that all callers share.
+//! Finds a topic's route in the cache, or through a lookup task that all callers share.
 
 use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ use crate::{
 /// What a caller gets from the cache.
 enum Cached {
     Fresh(Arc<PublishRoute>),
-    /// A lookup is in progress. The stale route is missing for a new topic.
+    /// A lookup is in progress. `stale` is `None` for a new topic.
     Pending {
         stale: Option<Arc<PublishRoute>>,
         lookup: Lookup,
@@ -37,11 +37,11 @@ enum Cached {
 /// Who waits for a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// It can create the topic, and so need not wait for a silent name server.
+    /// A send, which can auto-create the topic and so need not wait for an unresponsive name server.
     Sender,
-    /// It needs a topic that exists.
+    /// An application call that needs an existing topic.
     Reader,
-    /// A reader with no deadline of the application. It leaves a slow name server its connection.
+    /// A reader without an application deadline. It does not force a reconnect to a slow name server.
     Background,
 }
 
@@ -49,13 +49,12 @@ pub(super) enum Caller {
 type Asked = Result<(TopicRoute, Peer), Vec<PeerFailure>>;
 
 impl Routes {
-    /// The writable queues of `topic`: cached, or from the lookup in progress, until `deadline`. The caller has checked
-    /// the name of the topic, so the cache has valid names only.
+    /// Returns the writable queues of `topic` from the cache, or waits for a lookup until `deadline`. The caller must have validated the topic name, so that the cache contains only valid names.
     ///
     /// If the cached route is stale, the lookup gets up to [`MAX_STALE_WAIT`] to replace it. After that the stale route
     /// is used.
     ///
-    /// Dropping the future does not end the lookup.
+    /// Dropping the future does not cancel the lookup.
     pub(crate) fn publish<'a>(
         &'a self,
         topic: &'a Arc<str>,
@@ -105,10 +104,10 @@ impl Routes {
                 match outcome.map(|ended| ended.map(publish_view)) {
                     None => return Err(LookupError::DeadlineExpired(lookup.unanswered(now))),
                     Some(Some(Ok(route))) => return Ok(route),
-                    // The lookup was started for a caller with less time.
+                    // The lookup was started for a caller with an earlier deadline, so start another.
                     Some(Some(Err(error))) if error.is_silence() && !deadline.is_expired(now) => {}
                     Some(Some(Err(error))) => return Err(LookupError::Failed(error)),
-                    // The runtime of the lookup has ended, or the client has.
+                    // The lookup's task was dropped with its runtime or its client. Retry once.
                     Some(None) if !was_lost => was_lost = true,
                     Some(None) => {
                         let (kind, failures) = (RouteErrorKind::Unavailable, lookup.unanswered(now));
@@ -119,8 +118,7 @@ impl Routes {
         })
     }
 
-    /// Counts `topic` as in use, so that its route is renewed regularly, and starts a lookup if it has no fresh route. The caller has
-    /// checked the name of the topic.
+    /// Marks `topic` as in use, so that its route is refreshed periodically, and starts a lookup if the route is not fresh. The caller must have validated the topic name.
     pub(crate) fn keep_in_use(&self, topic: &Arc<str>) {
         drop(self.find(topic, Instant::now()));
     }
@@ -130,7 +128,7 @@ impl Routes {
         let cached = topics.entry(topic.clone()).or_insert_with(|| CachedTopic::new(now));
         cached.used = now;
         let lookup = cached.in_flight().cloned();
-        // A stale route is not held back by a lookup that takes long.
+        // Use the stale route instead of waiting for a slow lookup.
         let is_slow = lookup.as_ref().is_some_and(|lookup| lookup.began + MAX_STALE_WAIT <= now);
         match &cached.publish {
             Some(route) if cached.fresh_until > now || is_slow => return Cached::Fresh(route.clone()),
@@ -146,7 +144,7 @@ impl Routes {
         Cached::Pending { stale, lookup }
     }
 
-    /// Starts the task of a lookup. Must not be called under the lock of the topics.
+    /// Spawns a lookup's task. Must not be called while holding the topics lock.
     pub(super) fn start(&self, topic: Arc<str>, task: LookupTask) {
         let routes = self.clone();
         self.0.tasks.spawn(async move {
@@ -154,7 +152,7 @@ impl Routes {
             let outcome = routes.look_up(&topic, &task, &mut asked).await;
             let outcome = routes.settle(&topic, &task, outcome);
             task.end(outcome);
-            // Sends have gone on with the default topic. A slow name server may still have the route, which then replaces it.
+            // Sends have continued with the default topic's route. A slow name server may still return the real route, which then replaces it.
             if !asked.is_terminated()
                 && let Ok((route, source)) = asked.await
                 && routes.cached_whole(&topic).is_some_and(|cached| cached.queue_datas.is_empty())
@@ -164,7 +162,7 @@ impl Routes {
         });
     }
 
-    /// The route that is `asked` for, or else that of the default topic.
+    /// Returns the route from `asked`, or falls back to the default topic's route.
     async fn look_up(
         &self,
         topic: &Arc<str>,
@@ -173,7 +171,7 @@ impl Routes {
     ) -> LookupOutcome {
         // The first send to an unknown topic creates it with the settings of the default topic.
         let default = self.look_up_default(topic, task).shared();
-        // Slow name servers are asked for both routes at the same time, and a send does not wait for one that hangs.
+        // If name servers are slow, query both routes concurrently, so that a send does not wait for a hung server.
         let early_default = async {
             let delayed = async {
                 sleep(DEFAULT_TOPIC_DELAY).await;
@@ -211,7 +209,7 @@ impl Routes {
         Err(RouteError::new(kind, topic.clone(), failures))
     }
 
-    /// The route by which a send creates `topic`.
+    /// Looks up the default topic's route, through which a send auto-creates `topic`.
     async fn look_up_default(&self, topic: &Arc<str>, task: &LookupTask) -> LookupOutcome {
         let asked = self.ask(&DEFAULT_TOPIC.into(), &task.default_progress).await;
         let (default, source) = asked
@@ -223,7 +221,7 @@ impl Routes {
         Ok(FoundRoute { route: Arc::new(route), publish: Ok(Arc::new(view)), source })
     }
 
-    /// The route of `topic` with the addresses at which brokers can be reached, and the name server that has returned it.
+    /// Fetches the route of `topic` and translates its broker addresses. Also returns the name server that responded.
     pub(super) async fn ask(&self, topic: &Arc<str>, progress: &Arc<Progress>) -> Asked {
         let qualified = match self.namespace().qualify(topic) {
             Cow::Borrowed(_) => topic.clone(),
@@ -232,7 +230,7 @@ impl Routes {
         let (mut route, source) = self.0.servers.ask(&qualified, progress).await?;
         let addresses = route.broker_datas.iter_mut().flat_map(|broker| broker.broker_addrs.values_mut());
         for address in addresses.flatten() {
-            // An invalid address stays as it is, for the error.
+            // Keep an invalid address unchanged, so that the error can quote it.
             if let Some(reachable) = self.0.addresses.reachable(address) {
                 *address = reachable.to_string();
             }
@@ -243,7 +241,7 @@ impl Routes {
         }
     }
 
-    /// Updates the cache with the outcome of a lookup. Returns the outcome for those who wait for it.
+    /// Updates the cache with a lookup's outcome, and returns the outcome to pass to the waiters.
     fn settle(&self, topic: &Arc<str>, task: &LookupTask, mut outcome: LookupOutcome) -> LookupOutcome {
         let mut topics = self.topics();
         let mut has_changed = false;
@@ -266,11 +264,11 @@ impl Routes {
             && !has_changed
             && !found.route.is_from_proxy
         {
-            // Another name server may have a newer route. Another proxy would only name itself, and so move all connections and members.
+            // Another name server may have a newer route. Proxies are not rotated: each announces its own address, which would move all connections and group members.
             self.name_servers().current().did_not_help(&found.source);
         }
         if outcome.is_ok() {
-            // Also if sends see no change: consumers register with brokers that are closed for writing.
+            // Notify even if the writable queues are unchanged: consumers also register with read-only brokers.
             self.0.changed.notify_one();
         }
         match outcome.as_ref().map(|found| &found.publish) {
@@ -280,7 +278,7 @@ impl Routes {
                 }
             }
             Ok(Ok(_)) => {}
-            // No caller gets the error of a regular lookup.
+            // No caller sees the error of a periodic refresh, so log it.
             Err(error)
                 if task.is_known
                     && !task.is_requested

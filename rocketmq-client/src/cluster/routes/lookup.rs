@@ -1,4 +1,4 @@
-//! A lookup: shared by all callers that need the route of one topic.
+//! The shared state of one route lookup. The task that `find.rs` spawns holds the [`LookupTask`], and each waiting caller holds a [`Lookup`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ pub(super) type LookupOutcome = Result<FoundRoute, RouteError>;
 /// A route that a name server has returned. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct FoundRoute {
-    /// The whole route. For a topic that does not exist yet, that of the default topic.
+    /// The whole route. For a topic that does not exist yet, it lists the default topic's brokers.
     pub(super) route: Arc<TopicRoute>,
     /// The writable queues. An error if there are none.
     pub(super) publish: Result<Arc<PublishRoute>, RouteError>,
@@ -33,7 +33,7 @@ pub(super) struct FoundRoute {
     pub(super) source: Peer,
 }
 
-/// The side of a lookup for those who wait for it. Cheap to clone.
+/// A waiter's handle to a lookup. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Lookup {
     pub(super) began: Instant,
@@ -43,12 +43,12 @@ pub(super) struct Lookup {
     outcome: watch::Receiver<Option<LookupOutcome>>,
 }
 
-/// The side of a lookup for the task that carries it out.
+/// The task's side of a lookup.
 #[derive(Debug)]
 pub(super) struct LookupTask {
     /// Whether the topic has a route already.
     pub(super) is_known: bool,
-    /// Whether a send has failed by the known route.
+    /// Whether a failure with the cached route triggered this lookup.
     pub(super) is_requested: bool,
     pub(super) turns: TurnCounter,
     pub(super) progress: Arc<Progress>,
@@ -73,14 +73,14 @@ impl LookupTask {
         (Self { is_known, is_requested: false, turns, progress, default_progress, outcome: sender }, lookup)
     }
 
-    /// Ends the lookup and wakes everybody who waits for it.
+    /// Publishes the outcome, and wakes all waiters.
     pub(super) fn end(&self, outcome: LookupOutcome) {
         self.outcome.send_replace(Some(outcome));
     }
 }
 
 impl Lookup {
-    /// Whether the lookup has not ended.
+    /// Whether the lookup is still running.
     pub(super) fn is_in_flight(&self) -> bool {
         // `has_changed` is an error once the sender was dropped, with or without an outcome.
         self.outcome.has_changed().is_ok() && self.outcome.borrow().is_none()
@@ -102,13 +102,13 @@ impl Lookup {
         });
     }
 
-    /// Records that a call of the application waits, whose deadline leaves no time for a connection that is dead without a sign.
+    /// Records that an application call is waiting. The lookup then uses short timeouts, because the call's deadline leaves no time to wait on a silently dead connection.
     pub(super) fn hurry(&self) {
         self.progress.urgent.cancel();
         self.default_progress.urgent.cancel();
     }
 
-    /// Records that a send waits, which can create the topic.
+    /// Records that a send is waiting, which allows the early fallback to the default topic.
     pub(super) fn record_send(&self) {
         self.progress.send_waits.notify_one();
     }
@@ -128,10 +128,10 @@ impl Lookup {
     }
 }
 
-/// How far a lookup has got with asking the name servers for one route.
+/// The progress of the name server queries for one route.
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// The latest deadline of those who wait for the lookup.
+    /// The latest deadline among the waiters.
     needed_until: watch::Sender<Instant>,
     servers: Mutex<Vec<AskedServer>>,
     no_route: Notify,
@@ -179,17 +179,17 @@ impl Progress {
         self.servers().iter().any(|server| server.peer == *peer && server.error.is_some())
     }
 
-    /// Waits until a send waits for the lookup. An earlier one counts. For one caller only.
+    /// Completes once a send has waited for the lookup, even before this call. Supports only one caller.
     pub(super) async fn send_waits(&self) {
         self.send_waits.notified().await;
     }
 
-    /// Waits until a name server has responded that it has no route. An earlier response counts. For one caller only.
+    /// Completes once a name server has reported no route, even before this call. Supports only one caller.
     pub(super) async fn no_route(&self) {
         self.no_route.notified().await;
     }
 
-    /// Waits until somebody waits for the lookup.
+    /// Waits until some waiter's deadline is in the future.
     pub(super) async fn needed(&self) {
         // The sender exists as long as `self`, so this cannot fail.
         let _ = self.needed_until.subscribe().wait_for(|until| *until > Instant::now()).await;

@@ -1,4 +1,4 @@
-//! Asking the name servers for a route.
+//! Queries the name servers for a route, with hedged requests and retries.
 
 use std::{borrow::Cow, collections::VecDeque, sync::Arc, time::Duration};
 
@@ -27,19 +27,16 @@ use crate::{
 
 /// The name servers of a client. Each of them knows every route.
 ///
-/// They are asked in turn, starting with the one that responded last. The next one is asked when the previous one has
-/// failed, has no route, or has not responded within [`HEDGE_DELAY`]. The first route counts. So a name server that
-/// hangs costs little, and one that does not know a topic does not hide another that does. If a send has failed by a route
-/// and a lookup returns the same one, the next lookup starts with another name server.
+/// They are queried in order, starting with the one that responded last. The next is queried when the previous one fails, has no route, or does not respond within [`HEDGE_DELAY`]. The first route wins. A hung name server therefore costs little, and one that lacks a topic does not hide another that has it. If a lookup after a failed send returns an unchanged route, the next lookup starts with another name server.
 ///
-/// If their list is fetched from a URL, it is fetched again in the same way after the last one, unless one has responded.
+/// If the list comes from a URL and no name server has responded, refetching the list is the last step in this sequence.
 #[derive(Debug)]
 pub(crate) struct NameServers {
     pub(super) transport: Transport,
     pub(super) list: NameServerList,
 }
 
-/// What is asked for a route.
+/// A server that a lookup queries.
 enum Source {
     NameServer(Peer),
     /// A URL at this peer, for another list of name servers.
@@ -106,8 +103,7 @@ impl NameServers {
         }
     }
 
-    /// Once `peer` has failed, asks it at intervals until it has a route. A name server that hangs keeps a lookup in flight for
-    /// as long as callers keep coming, and the topic may be created meanwhile.
+    /// Once `peer` has failed, retries it periodically until it returns a route. Another, hung name server can keep the lookup in flight as long as callers keep arriving, and the topic may be created meanwhile.
     async fn ask_again(&self, peer: &Peer, topic: &Arc<str>, progress: &Arc<Progress>) -> (TopicRoute, Peer) {
         loop {
             sleep(REPEAT_INTERVAL).await;
@@ -139,8 +135,7 @@ impl NameServers {
         }
     }
 
-    /// Fails if `source` is a proxy in local mode, so that `route`, with its reachable addresses, leads to a port for gRPC. Nothing that is
-    /// sent there would be stored, and a one-way message would not even fail.
+    /// Fails if `source` is a proxy in local mode, whose `route` (after address translation) points to a gRPC port. Nothing sent there would be stored, and a one-way message would not even fail.
     pub(super) async fn check_proxy(&self, source: &Peer, route: &TopicRoute) -> Result<(), OperationError> {
         let master = route.broker_datas.iter().find_map(|broker| broker.master()?.parse::<Peer>().ok());
         // In cluster mode the port is the proxy's own, unless it is forwarded.
@@ -153,7 +148,7 @@ impl NameServers {
         (options.class, options.connect_within) = (Class::Control, PROXY_DIAL);
         match operation::server_version(&self.transport, &announced, options).await {
             Err(error) if error.kind().is_http2_peer() => Err(OperationError::LocalProxy { announced }),
-            // The requests that follow the route report other failures.
+            // Other failures are reported by the requests that use the route.
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -187,7 +182,7 @@ impl Source {
         }
     }
 
-    /// Whether the source can help after these failures. Another list cannot if a name server has responded.
+    /// Whether the source can help after these failures. Refetching the list is pointless if a name server has responded.
     fn is_needed(&self, failures: &[PeerFailure]) -> bool {
         match self {
             Self::NameServer(_) => true,
@@ -207,7 +202,7 @@ struct RouteQuery {
 }
 
 impl RouteQuery {
-    /// A request that times out costs its connection. So the first one has a short time only if a call of the application waits.
+    /// Runs the query. A timeout retires the connection, so the short timeout is used only if an application call is waiting.
     async fn run(self) -> Result<TopicRoute, OperationError> {
         let urgent = &self.progress.urgent;
         if urgent.is_cancelled() {
@@ -226,12 +221,10 @@ impl RouteQuery {
 
     /// Sends requests until the name server responds or fails, or until nobody has waited for [`IDLE_LIMIT`].
     ///
-    /// The first request gets `timeout`, each later one four times as long, up to [`MAX_TIMEOUT`]: a connection can be
-    /// dead without a sign. A late response to an earlier request counts as well, because the name server may only be
-    /// slow. After a lost connection, the next one may lead to another server at the same address.
+    /// The first request gets `timeout`, and each retry four times as long, up to [`MAX_TIMEOUT`]. Retries help if the connection is silently dead. A late response to an earlier request is accepted too, because the name server may just be slow. A lost connection is retried, since a new one may reach another server at the same address.
     async fn ask(&self, mut timeout: Duration) -> Result<TopicRoute, OperationError> {
         let mut late = JoinSet::new();
-        // The reason for a back-off that follows.
+        // Reported in place of a later backoff error, because it is the cause.
         let mut first_error = None;
         loop {
             let header = RouteRequest { topic: Cow::Borrowed(&self.topic) };
@@ -259,7 +252,7 @@ impl RouteQuery {
             let first_error = first_error.get_or_insert(error);
             let next = async {
                 sleep(pause).await;
-                // The connection may have been dead, so a new one is tried in any case.
+                // The first retry happens even without waiters, because the connection may have been dead.
                 if !was_first {
                     self.progress.needed().await;
                 }
@@ -290,15 +283,15 @@ fn read(response: &Command) -> Result<TopicRoute, OperationError> {
     operation::read::<RouteRequest<'_>>(response)?.map_err(unreadable)
 }
 
-/// How long a name server may take before the next one is asked as well.
+/// How long a name server may take before a hedged request goes to the next one.
 pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// The pause before a name server that has failed is asked again, while the lookup waits for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of the first request to a name server, if a call of the application waits.
+/// The timeout of the first request while an application call is waiting. It is short so that the call has time to retry on a new connection if the old one is dead.
 pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before a later request. Meanwhile the transport leaves the connection if it is silent.
+/// The delay before a retry, which lets the transport retire a silent connection.
 const REPLACEMENT_TIME: Duration = Duration::from_millis(50);
-/// The longest timeout of a later request.
+/// The maximum timeout of a retry.
 const MAX_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long a query continues while nobody waits for it.
 const IDLE_LIMIT: Duration = Duration::from_secs(7);

@@ -1,4 +1,4 @@
-//! Waiting for a name server or a master, for a send that has no route to go on with.
+//! Lets a send without a usable route wait out an outage of the name servers or of a master.
 
 use std::time::Duration;
 
@@ -23,8 +23,7 @@ pub(crate) enum OnOutage {
 }
 
 impl Routes {
-    /// Calls `look_up`, and with [`OnOutage::Wait`] repeats it until `deadline` while it fails by an [outage](RouteError::is_outage).
-    /// `look_up` has to keep the same deadline. Cancel safe.
+    /// Calls `look_up`. With [`OnOutage::Wait`], retries until `deadline` while the failure is an [outage](RouteError::is_outage). `look_up` must enforce the same deadline. Cancel safe.
     pub(crate) fn across_outage<'a, T: Send + Sync + 'a>(
         &'a self,
         on_outage: OnOutage,
@@ -52,22 +51,21 @@ impl Routes {
                 if matches!(outcome, Err(LookupError::DeadlineExpired(_)))
                     && retried.elapsed() < retried - began
                 {
-                    // The outage has taken most of the time, so the brief silence of the last lookup is not the cause.
+                    // Report the outage, which used up most of the time, and not the last lookup's timeout.
                     return Err(LookupError::Failed(error));
                 }
             }
         })
     }
 
-    /// Lets the next lookup dial the name servers that `error` lists. The transport's pause grows to more than the timeout of a send, so
-    /// sends would go on failing after a name server is back.
+    /// Shortens the dial backoff of the name servers in `error`. The transport's backoff can exceed a send's timeout, so sends would otherwise keep failing after a name server is back.
     pub(super) fn dial_again_soon(&self, error: &RouteError) {
         for failure in error.failures() {
             self.0.servers.transport.shorten_backoff(failure.peer());
         }
     }
 
-    /// When to repeat a lookup. All callers that wait get the same instant, so that those of a topic share one lookup.
+    /// When to retry a lookup. All waiters get the same instant, so that callers for the same topic share one lookup.
     fn next_retry(&self) -> Instant {
         let now = Instant::now();
         let mut next = self.0.next_retry.lock();
@@ -78,5 +76,5 @@ impl Routes {
     }
 }
 
-/// The longest pause before a lookup is repeated.
+/// The interval between lookups during an outage. It is short compared with a send's timeout, so that sends resume promptly. Waiters share each lookup, so the load does not grow with their number.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -1,4 +1,6 @@
-//! The view of a route for producers: the writable queues. Pure.
+//! The producer's view of a route: the writable queues.
+//!
+//! A *turn* is a value of the topic's round-robin counter, which selects one of these queues.
 
 use std::{
     collections::BTreeMap,
@@ -28,32 +30,32 @@ use crate::{
 /// The writable queues of a topic, by broker. Never empty.
 #[derive(Debug)]
 pub(crate) struct PublishRoute {
-    /// Ordered by name, or as the topic's order of queues says. Sends take the queues in this order, in turn.
+    /// Sorted by name, or by the topic's fixed queue order. Round-robin follows this order.
     brokers: Box<[PublishBroker]>,
     /// The indexes of `brokers`, in the order of the name server's response.
     as_listed: Box<[usize]>,
-    /// Made when a selector of the application first needs it.
+    /// Built when the application's queue selector first needs it.
     queue_list: OnceLock<Box<[MessageQueue]>>,
     /// The latency of each broker, looked up by the first send.
     latencies: OnceLock<Box<[Arc<BrokerLatency>]>>,
-    /// The number of queues of a static topic, also those that no broker has now.
+    /// The number of queues of a static topic, including those that no broker currently serves.
     static_queues: Option<NonZeroU32>,
     /// The brokers of the route that cannot be sent to.
     unusable: Box<[UnusableBroker]>,
     turns: TurnCounter,
-    /// Relaxed: a send that reads an old value is refused and repeated.
+    /// Relaxed: a send that reads a stale value is refused and resent.
     refuses_sharding_keys: AtomicBool,
-    /// Whether a key has selected a queue of this route or an earlier one. Relaxed: it only decides about a warning.
+    /// Whether a sharding key was used with this route or a predecessor. Relaxed: it only controls a warning.
     has_keys: AtomicBool,
 }
 
 /// The round-robin counter of a topic. All versions of its route share it.
 pub(crate) type TurnCounter = Arc<AtomicU64>;
 
-/// A broker that a topic can be sent to.
+/// A broker that accepts messages for the topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PublishBroker {
-    /// The first queue of the topic. The others share its names.
+    /// Queue 0 at this broker. The other queues are cloned from it, to share the topic and broker names.
     first: MessageQueue,
     pub(crate) master: Peer,
     /// The writable queues.
@@ -145,7 +147,7 @@ impl PublishRoute {
         self.position(queue).map(|index| &self.brokers[index])
     }
 
-    /// The index of that broker.
+    /// The index of the broker that serves `queue`.
     pub(crate) fn position(&self, queue: &MessageQueue) -> Option<usize> {
         self.brokers.iter().position(|broker| {
             (self.static_queues.is_some() || **broker.name() == *queue.broker())
@@ -182,14 +184,14 @@ impl PublishRoute {
     /// The queue at `hash` modulo the number of queues, in the order of Java's list.
     pub(crate) fn queue_of_hash(&self, hash: u32) -> MessageQueue {
         if let Some(total) = self.static_queues {
-            // The queue of a key stays the same, wherever it is. `find` returns its broker.
+            // A key keeps its queue id when the queue moves. The broker name is a placeholder; `find` returns the real broker.
             return self.brokers[0].queue(hash % total);
         }
         let (index, queue_id) = self.at(hash.into());
         self.brokers[index].queue(queue_id)
     }
 
-    /// The same with the brokers in the order of the name server's response. Go's client does not sort them, and knows no static topics.
+    /// Like [`queue_of_hash`](Self::queue_of_hash), with the brokers in the name server's order. The Go client does not sort them, and does not support static topics.
     pub(crate) fn queue_of_hash_as_listed(&self, hash: u32) -> MessageQueue {
         if self.static_queues.is_some() {
             return self.queue_of_hash(hash);
@@ -235,17 +237,17 @@ impl PublishRoute {
         own.eq(others)
     }
 
-    /// Whether a proxy has refused the property of a sharding key for this topic.
+    /// Whether a proxy has rejected the sharding key property for this topic.
     pub(crate) fn refuses_sharding_keys(&self) -> bool {
         self.refuses_sharding_keys.load(Ordering::Relaxed)
     }
 
-    /// Records whether it has.
+    /// Records whether the proxy rejects the sharding key property.
     pub(crate) fn set_refuses_sharding_keys(&self, refuses: bool) {
         self.refuses_sharding_keys.store(refuses, Ordering::Relaxed);
     }
 
-    /// The first turn of the broker with this name. Without such a broker, the turn is that of the first one.
+    /// The first turn that selects the named broker, or 0 if it is not in the route.
     pub(crate) fn turn_of(&self, name: &str) -> u64 {
         let before = self.brokers.iter().take_while(|broker| **broker.name() != *name);
         before.map(|broker| u64::from(broker.queues.len())).sum::<u64>() % self.queues()
@@ -351,8 +353,7 @@ fn writable_static(route: &TopicRoute) -> BrokerQueues<'_> {
     brokers
 }
 
-/// Reads the queues from `order`, which has the form `broker:count;broker:count`, and keeps this order. An error for brokers that are not in
-/// it. If a broker has several entries, the first valid one counts.
+/// Parses `order`, which has the form `broker:count;broker:count`, and preserves its order. Brokers that it omits get an error. If a broker has several entries, the first valid one wins.
 fn ordered<'a>(order: &'a str, route: &'a TopicRoute) -> BrokerQueues<'a> {
     let mut brokers: BrokerQueues<'_> = Vec::new();
     for entry in order.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {

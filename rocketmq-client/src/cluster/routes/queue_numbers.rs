@@ -1,11 +1,11 @@
 //! The queues of a topic at one broker.
 
-/// The numbers of the queues that a topic has at one broker. Never empty.
+/// A topic's queue ids at one broker. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum QueueNumbers {
-    /// All numbers below this one.
+    /// All ids below this count.
     Below(u32),
-    /// The numbers of a static topic, whose other queues are at other brokers.
+    /// The ids of a static topic, whose other queues are at other brokers.
     Listed(Box<[u32]>),
 }
 

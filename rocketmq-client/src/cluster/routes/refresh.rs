@@ -1,4 +1,4 @@
-//! Replacing routes: regularly, and when a send has failed by one.
+//! Refreshes cached routes, periodically and after failed sends.
 
 use std::sync::Arc;
 
@@ -18,8 +18,7 @@ use crate::runtime::{
 };
 
 impl Routes {
-    /// Looks up the route of `topic`, because a send has failed in a way that suggests an outdated route. Many such
-    /// calls share one lookup, and there is a pause between two lookups.
+    /// Starts a background lookup of `topic` after a failure that suggests an outdated route. Concurrent calls share one lookup, and lookups are rate-limited.
     pub(crate) fn request_refresh(&self, topic: &Arc<str>) {
         let now = Instant::now();
         let mut topics = self.topics();
@@ -37,7 +36,7 @@ impl Routes {
 
     /// Looks up the route until there is a replacement for `stale`.
     ///
-    /// The lookups may last until `deadline`, which the caller enforces. Dropping the future does not end them.
+    /// The lookups may run until `deadline`, which the caller enforces. Dropping the future does not cancel them.
     pub(crate) fn renewed<'a>(
         &'a self,
         stale: StaleRoute<'a>,
@@ -80,8 +79,7 @@ impl Routes {
         })
     }
 
-    /// Looks the topic up until `deadline`, and returns the replacement for a route. Without one, it fails unless a name server has confirmed
-    /// the route.
+    /// Refreshes the route within `deadline`, and returns the replacement for `stale`. If there is none, returns `None` if the last lookup succeeded, and its error otherwise.
     pub(crate) fn confirmed<'a>(
         &'a self,
         stale: StaleRoute<'a>,
@@ -108,7 +106,7 @@ impl Routes {
     pub(super) async fn lookup_settled(&self, topic: &str, deadline: RequestDeadline) {
         let lookup = self.topics().get(topic).and_then(|cached| cached.in_flight().cloned());
         if let Some(lookup) = lookup {
-            // The lookup updates the cache before it ends.
+            // The outcome is not needed, because the lookup updates the cache before it completes.
             let limit = deadline.capped_at(Instant::now() + MAX_STALE_WAIT);
             drop(until(limit.at(), lookup.ended()).await);
         }
@@ -122,8 +120,7 @@ impl Routes {
         }
     }
 
-    /// Looks up the topics in use at regular intervals, and evicts those that are no longer used. Updates the list of name servers as
-    /// well. Never ends.
+    /// Periodically refreshes the topics in use and the name server list, and evicts unused topics. Never returns.
     pub(crate) async fn keep_fresh(self) {
         let refresh_topics = async {
             loop {
@@ -136,7 +133,7 @@ impl Routes {
 
     /// Starts the lookups that are due. Returns when the next one may be due.
     fn refresh(&self, now: Instant) -> Instant {
-        // A topic that is added before then has just been looked up.
+        // A topic that is added meanwhile starts with a fresh route, so it cannot be due earlier.
         let mut next = now + MIN_REFRESH;
         let mut due = Vec::new();
         self.topics().retain(|topic, cached| {

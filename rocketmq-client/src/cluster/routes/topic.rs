@@ -1,4 +1,4 @@
-//! The cache entry of a topic, and the times at which it is looked up. Time is an argument.
+//! A topic's cache entry and its refresh schedule. Callers pass in the current time.
 
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -24,9 +24,9 @@ pub(super) struct CachedTopic {
     /// When a name server has returned `route`.
     pub(super) found_at: Instant,
     pub(super) unlisted: UnlistedMasters,
-    /// The writable queues. `None` if the topic is closed for writing. A fault that may pass keeps the previous queues.
+    /// The writable queues. `None` if the topic is closed for writing. A transient fault keeps the previous queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
-    /// The error of the last lookup that has ended.
+    /// The error of the last finished lookup, if it failed.
     pub(super) failure: Option<RouteError>,
     pub(super) turns: TurnCounter,
     /// When the route was last requested.
@@ -37,7 +37,7 @@ pub(super) struct CachedTopic {
     refresh_at: Instant,
     /// The earliest time for a lookup that a failed send requests.
     next_requested: Instant,
-    /// The pauses between such lookups.
+    /// The backoff between the lookups that failed sends request.
     request_pauses: Backoff,
     /// The latest lookup.
     lookup: Option<Lookup>,
@@ -67,9 +67,9 @@ impl CachedTopic {
         self.lookup.as_ref().filter(|lookup| lookup.is_in_flight())
     }
 
-    /// Creates a lookup. None may be in flight. The caller starts the task after it has released the lock.
+    /// Creates a lookup. No other lookup may be in flight. The caller spawns the task after releasing the lock.
     pub(super) fn look_up(&mut self, now: Instant) -> (LookupTask, Lookup) {
-        // After a quiet time the pauses start at their minimum again.
+        // Reset the backoff after a quiet period.
         if self.next_requested + MAX_REQUEST_PAUSE <= now {
             self.request_pauses.reset();
         }
@@ -79,7 +79,7 @@ impl CachedTopic {
         (task, lookup)
     }
 
-    /// Creates a lookup that a failed send requests. `None` if one is in flight, or the pause has not ended.
+    /// Creates a lookup for a failed send. Returns `None` if one is in flight, or during the backoff.
     pub(super) fn request_refresh(&mut self, now: Instant) -> Option<LookupTask> {
         if self.in_flight().is_some() || now < self.next_requested {
             return None;
@@ -102,8 +102,7 @@ impl CachedTopic {
         if self.refresh_at <= now { Ok(self.look_up(now).0) } else { Err(self.refresh_at) }
     }
 
-    /// Updates the entry with the outcome of a lookup. Returns whether the brokers for sends have changed. If they have
-    /// not, the outcome gets the view that is already in use.
+    /// Updates the entry with a lookup's outcome, and returns whether the writable brokers changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by pointer comparison.
     pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER);
@@ -136,21 +135,19 @@ impl CachedTopic {
     }
 }
 
-/// The interval of regular lookups, up to a tenth longer.
+/// The interval between periodic lookups, before jitter. It bounds how long a route change that causes no failure, such as a new broker, goes unnoticed.
 pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
 /// The longest random delay that is added to [`MIN_REFRESH`], so that lookups do not synchronise.
 const REFRESH_JITTER: Duration = Duration::from_secs(3);
 /// The longest interval between two periodic lookups.
 const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITTER);
-/// How old a route may be when a send uses it without a lookup. Longer than two refresh intervals, so only topics
-/// without regular lookups exceed it.
+/// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only topics without periodic lookups exceed it.
 const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
 /// How long after its last use a topic is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.
 const MAX_UNUSED: Duration = Duration::from_secs(3_600);
-/// The first pause between two lookups that failed sends request. It doubles with each lookup, up to
-/// [`MAX_REQUEST_PAUSE`].
+/// The initial backoff between the lookups that failed sends request, which keeps them from flooding the name servers. It doubles with each lookup, up to [`MAX_REQUEST_PAUSE`].
 const MIN_REQUEST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -172,7 +169,7 @@ mod tests {
         Ok(FoundRoute { route: Arc::new(route), publish, source: "ns:1".parse().unwrap() })
     }
 
-    /// The same for a route with one writable queue at `address`.
+    /// The outcome of a lookup that found one writable queue at `address`.
     fn writable_at(address: &str) -> LookupOutcome {
         found(&format!(
             r#"{{"brokerDatas":[{{"brokerName":"a","brokerAddrs":{{"0":"{address}"}}}}],

@@ -1,7 +1,6 @@
-//! The masters that a route has lost, although they still run.
+//! Remembers masters that have disappeared from a route but are still running.
 //!
-//! A restarted name server lacks each broker until that broker has registered again. Consumers give up its queues then, and have to commit and
-//! unlock them first.
+//! A restarted name server does not list a broker until the broker registers again. Consumers then give up the broker's queues, and need its address to commit and unlock them first.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +8,9 @@ use rocketmq_transport::{Peer, PendingRequestOwner, Transport};
 
 use crate::protocol::route::TopicRoute;
 
-/// The last address of each such master of one topic, by the name of its broker.
+/// The last known address of each unlisted master of one topic, by broker name.
 ///
-/// An address is valid only as long as the connection that it had when the broker left the route. A later connection could reach another broker
-/// that has taken over the address, where a commit would skip messages.
+/// An address is valid only while the connection from before the broker left the route stays open. A new connection could reach another broker that has taken over the address, where a commit would skip messages.
 #[derive(Debug, Default)]
 pub(super) struct UnlistedMasters(BTreeMap<String, (Peer, PendingRequestOwner)>);
 

@@ -25,10 +25,10 @@ impl Routes {
         }
     }
 
-    /// The same for a send that was waiting for `lookup`, which is still in progress.
+    /// Logs a send that was cancelled while it waited for `lookup`.
     pub(super) fn log_cancelled_wait(&self, topic: &Arc<str>, lookup: &Lookup) {
         let now = Instant::now();
-        // Neither a short wait nor one in a blocked runtime says anything about the name servers.
+        // A short wait, or a wait on a stalled runtime, says nothing about the name servers.
         if lookup.is_in_flight()
             && now - lookup.began >= MIN_SILENCE
             && self.0.servers.transport.stalled_since(lookup.began).is_none()

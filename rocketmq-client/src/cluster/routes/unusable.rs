@@ -1,10 +1,10 @@
-//! Why a topic cannot be sent to a broker.
+//! Why a broker in a route cannot accept the topic's messages.
 
 use std::{fmt, sync::Arc};
 
 use rocketmq_transport::{Excerpt, PeerError};
 
-/// A broker in the route of a topic to which no message of the topic can be sent.
+/// A broker that is in a topic's route, but cannot accept the topic's messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnusableBroker {
     name: Arc<str>,
@@ -22,7 +22,7 @@ impl UnusableBroker {
         &self.name
     }
 
-    /// The reason.
+    /// Why the broker is unusable.
     #[must_use]
     pub const fn defect(&self) -> &BrokerDefect {
         &self.defect
@@ -48,10 +48,10 @@ pub enum BrokerDefect {
     /// The topic has no writable queue at the broker.
     #[error("has no queue to write")]
     NoQueue,
-    /// The topic has a fixed order of queues, and the broker is not in it.
+    /// The topic has a fixed queue order that omits the broker.
     #[error("is not in the topic's order of queues")]
     NotInOrder,
-    /// The topic has a fixed order of queues, and the broker's number of queues in it cannot be read.
+    /// The topic has a fixed queue order, in which the broker's queue count is malformed.
     #[error("has an unreadable number of queues in the topic's order")]
     UnreadableOrder,
     /// The broker has no address.
@@ -69,7 +69,7 @@ pub enum BrokerDefect {
 }
 
 impl BrokerDefect {
-    /// Whether an operator has configured the broker so. The other reasons are faults that may pass.
+    /// Whether the defect results from deliberate configuration. Other defects may be transient.
     pub(super) const fn is_intended(&self) -> bool {
         match self {
             Self::NotWritable { .. } | Self::NoQueue | Self::NotInOrder => true,

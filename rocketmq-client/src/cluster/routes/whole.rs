@@ -38,8 +38,7 @@ impl Routes {
             let mut route = self.cached_whole(topic);
             if !route.as_ref().is_some_and(|route| is_sufficient(route)) {
                 if was_missing {
-                    // The topic may have been created since the last lookup, however short that was ago. A queue that an existing topic lacks
-                    // does not delay the others.
+                    // Wait out the rate limit, since the topic may have been created after even a very recent lookup. A missing queue of an existing topic does not wait, which would delay the other queues.
                     self.lookup_allowed(topic, deadline).await;
                 }
                 self.request_refresh(topic);
@@ -78,7 +77,7 @@ impl Routes {
         self.ask(topic, &task.progress).await.ok().map(|(route, _)| route)
     }
 
-    /// Why the cached route of `topic` may be outdated: the last lookup has failed, or the current one has no response on a second connection either.
+    /// Why the cached route of `topic` may be outdated: the last lookup failed, or the current lookup has had no response even on a second connection.
     pub(crate) fn lookup_failure(&self, topic: &Arc<str>) -> Option<RouteError> {
         let (lookup, failure) =
             self.topics().get(topic).map(|cached| (cached.in_flight().cloned(), cached.failure.clone()))?;
