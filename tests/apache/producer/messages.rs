@@ -192,7 +192,7 @@ async fn compressed_bodies_are_read_by_apaches_consumers_of_both_versions() {
         for format in [CompressionFormat::Zlib, CompressionFormat::Lz4, CompressionFormat::Zstd] {
             // The timeout includes the compression, which is slow in an unoptimised build on a busy machine.
             let producer = client.producer("compressing").timeout(RESTART);
-            // The limit of the broker is that of the compressed body.
+            // The broker's limit applies to the compressed body.
             let producer = producer.max_message_size(5 << 20);
             let producer = producer.compression(format).build().expect("the settings are valid");
             // The last one has two blocks of LZ4.

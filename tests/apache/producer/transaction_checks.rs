@@ -1,4 +1,4 @@
-//! The checks of transactions, at a broker and behind the proxy.
+//! Transaction checks, at a broker and behind the proxy.
 
 #[expect(dead_code, reason = "only its consumer is used")]
 #[path = "../../../rocketmq-client/examples/transaction.rs"]
@@ -143,7 +143,7 @@ async fn a_checker_that_was_idle_for_long_decides_the_transactions_of_a_crashed_
         cluster.create_topic(topic, 1).expect("a running broker");
         let _idle = committing(cluster.namesrv(), topic).await;
         sleep(Duration::from_secs(1)).await;
-        // Eleven minutes pass for the client. Its connections end as unused.
+        // Eleven minutes pass for the client, which closes its idle connections.
         time::pause();
         time::advance(Duration::from_secs(660)).await;
         time::resume();
@@ -167,7 +167,7 @@ async fn a_new_instance_decides_the_transactions_at_a_broker_that_is_closed_for_
 async fn a_new_instance_behind_the_proxy_is_asked_before_it_has_sent_anything() {
     let ((cluster, proxy), topic) = (proxied(), "proxied-successor");
     cluster.create_typed_topic(topic, 1, "TRANSACTION").expect("a running broker");
-    // The proxy has seen no transaction of the group, as after its restart or that of the last producer.
+    // The proxy has seen no transaction of the group, as after a restart of the proxy or of the last producer.
     let audit = leave_open(cluster.namesrv(), topic, 5).await;
     let _new = committing(proxy, topic).await;
     assert_delivered(cluster, topic, &audit).await;

@@ -1,4 +1,4 @@
-//! The number and the limit of attempts, and sends that do not wait for a broker.
+//! Attempt limits and timeouts, and sends that fail fast.
 
 use std::{num::NonZeroU32, time::Duration};
 
@@ -88,7 +88,7 @@ async fn a_send_that_does_not_wait_for_connections_still_waits_for_a_busy_broker
     let producer = network.producer().when_unreachable(WhenUnreachable::Fail).build().unwrap();
     let receipt = producer.send(message()).await.unwrap();
     assert_eq!((receipt.broker(), busy.count(SEND)), ("b", 2));
-    // Neither does it wait for the broker of its queue, although another one accepts connections.
+    // A send to one queue also fails fast, even though another broker accepts connections.
     let queue = options(|options| {
         options.queue = Some(MessageQueue::new("orders", "a", 0));
     });
@@ -103,7 +103,7 @@ async fn a_send_that_does_not_wait_finds_a_broker_that_has_moved() {
     let old = network.always("a:1", STORED);
     let producer = network.producer().when_unreachable(WhenUnreachable::Fail).build().unwrap();
     producer.send(message()).await.unwrap();
-    // So that the route may be looked up again.
+    // Wait out the rate limit on route lookups.
     sleep(1_000 * MS).await;
     network.remove("a:1");
     old.cut();

@@ -1,4 +1,4 @@
-//! Sends that wait for their turn.
+//! Sends that wait for a `max_in_flight` permit.
 
 use std::time::Duration;
 

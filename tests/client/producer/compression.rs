@@ -10,7 +10,7 @@ use tokio::{runtime::Builder, task::spawn_blocking};
 
 use crate::pop::embedded::{Cluster, receive};
 
-/// A body that becomes smaller.
+/// A compressible body.
 fn text(length: usize) -> String {
     (0..100)
         .cycle()
@@ -20,7 +20,7 @@ fn text(length: usize) -> String {
         .collect()
 }
 
-/// A body that does not.
+/// An incompressible body.
 fn noise(length: usize) -> Vec<u8> {
     let mut body = vec![0; length];
     fastrand::Rng::with_seed(1).fill(&mut body);

@@ -1,4 +1,4 @@
-//! The details of an expired deadline: whether the broker was heard, and whether the client stalled.
+//! The details of a timeout: whether the broker sent anything, and whether the client stalled.
 
 use rocketmq_client::SendError;
 use tokio::time::{advance, sleep};

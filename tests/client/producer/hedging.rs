@@ -1,4 +1,4 @@
-//! When a second copy of a message may go to another broker while the first one is unanswered.
+//! Which sends are hedged with a request to another broker.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The outcome of an unknown send from late responses.
+//! Resolving an unknown outcome from late responses.
 
 use std::time::Duration;
 

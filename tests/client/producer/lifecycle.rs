@@ -1,4 +1,4 @@
-//! The start, the shutdown and the drop of producers.
+//! Starting, shutting down and dropping producers.
 
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ async fn a_shutdown_ends_a_start_in_progress_with_an_error() {
         network.always("ns:1", reply);
         network.always("a:1", Reply::Silence);
         let producer = network.producer().topics(["orders"]).build().unwrap();
-        // The shutdown waits for a send in progress before it ends the lookups.
+        // The shutdown waits for a send in progress before it cancels the lookups.
         let (start, send, report) = tokio::join!(producer.start(), producer.send(message()), async {
             sleep(50 * MS).await;
             producer.shutdown(500 * MS).await

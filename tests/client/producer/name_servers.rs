@@ -100,7 +100,7 @@ fn network() -> Network {
     network
 }
 
-/// Adds a name server that responds after `delay`, and knows only the topic whose settings new topics inherit.
+/// Adds a name server that responds after `delay`, and knows only the default topic.
 fn creating_name_server(network: &Network, address: &str, delay: Duration) {
     network.peer(address, move |request, _| match request.field("topic").as_deref() {
         Some("TBW102") => Reply::Body(delay, DEFAULT_ROUTE),
@@ -180,7 +180,7 @@ async fn sends_that_wait_for_a_name_server_share_their_lookups_and_keep_the_caus
     }
     let before = names.count(ROUTE);
     for send in sends {
-        // Some of the deadlines end during a lookup.
+        // Some of the deadlines expire during a lookup.
         let error = send.await.unwrap().unwrap_err();
         assert_eq!((error.code_id(), error.elapsed()), ("RMQ-C05", 3 * SECOND), "{error}");
     }

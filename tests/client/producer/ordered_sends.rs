@@ -331,7 +331,7 @@ fn faulty_broker(rng: Rng, store: Store) -> Network {
     broker(script).0
 }
 
-/// Submits 20 messages of `key`, and again from each failure on. Returns how often each was stored or may have been.
+/// Submits 20 messages with `key`, resubmitting from each failed message onwards. Returns how often each was, or may have been, stored.
 async fn publish(producer: &Producer, key: char, mut rng: Rng, codes: &Mutex<BTreeSet<&str>>) -> [usize; 20] {
     let (mut next, mut copies) = (0, [0; 20]);
     while next < copies.len() {

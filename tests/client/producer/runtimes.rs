@@ -21,7 +21,7 @@ fn runtime() -> Runtime {
     Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime")
 }
 
-/// The counts of the shared lines.
+/// The counts in the aggregated log lines.
 fn folded(log: &LogSink) -> Vec<String> {
     log.lines().iter().filter_map(|line| line.fields.get("folded").cloned()).collect()
 }

@@ -255,7 +255,7 @@ async fn a_message_for_the_only_broker_is_not_lost_with_a_forgotten_connection()
         let old = network.always("a:1", STORED);
         let producer = network.producer().timeout(timeout).build().unwrap();
         producer.send(message()).await.unwrap();
-        // A load balancer forgets the connection while the whole process stands still.
+        // A load balancer silently drops the connection while the whole process is stalled.
         old.freeze();
         network.always("a:1", STORED);
         advance(Duration::from_secs(60)).await;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 const SLOW: Reply = Reply::Stored(Duration::from_millis(100), 0);
-/// A timeout with which the first window of `submit` has room for all messages of a test.
+/// A timeout that makes the initial `submit` window large enough for all messages of a test.
 const WITHOUT_WINDOW: Duration = Duration::from_secs(60);
 
 async fn submit(producer: &Producer, bodies: impl IntoIterator<Item = impl ToString>) -> Vec<PendingSend> {

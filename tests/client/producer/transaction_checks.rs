@@ -1,4 +1,4 @@
-//! The checks of transactions: bursts of them, and those about transactions that have ended.
+//! Transaction checks: bursts, and checks for transactions that are already decided.
 
 use std::{
     net::SocketAddr,
@@ -33,13 +33,13 @@ const CHECK: Code = Code(39);
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
 
-/// A proxy at `a:1`. It reports success for each end of a transaction, and honours only answers to checks.
+/// A proxy at `a:1`. It reports success for every commit and rollback, but applies only responses to checks.
 #[derive(Clone, Debug, Default)]
 struct Proxy {
     client: Arc<Mutex<Option<ClientHandle>>>,
     /// The message id and the decision of each answer.
     answers: Arc<Mutex<Vec<(String, i32)>>>,
-    /// Whether it refuses the ends of transactions, as access control can.
+    /// Whether it refuses commits and rollbacks, as access control can.
     refuses_ends: bool,
 }
 
