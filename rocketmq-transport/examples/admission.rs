@@ -1,4 +1,4 @@
-//! A limit of the bytes in flight refuses a large request, and admits a small one.
+//! A limit on in-flight bytes refuses a large request but still admits a small one.
 
 use std::{error::Error, time::Duration};
 
@@ -18,7 +18,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         transport.call(&peer, request, Duration::from_secs(3))
     };
 
-    // The first request is still in flight when the second one begins. With `Admission::Wait`, that one would wait for room.
+    // The first request is still in flight when the second starts. With `Admission::Wait`, the second would
+    // wait for capacity instead of failing.
     let (first, second, third, _broker) = tokio::join!(biased; send(60_000), send(60_000), send(1_000), async {
         let mut broker = network.accept().await;
         for _ in 0..2 {

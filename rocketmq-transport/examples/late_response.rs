@@ -1,4 +1,4 @@
-//! A response that arrives after the deadline settles an unknown outcome.
+//! A response that arrives after the deadline resolves an unknown outcome.
 
 use std::{error::Error, time::Duration};
 

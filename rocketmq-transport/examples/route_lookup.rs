@@ -1,6 +1,6 @@
-//! Asks a name server for the route of a topic.
+//! Asks a name server for a topic's route.
 //!
-//! It starts a name server of its own, unless `NAMESRV_ADDR` has the address of one.
+//! The example starts its own name server unless `NAMESRV_ADDR` is set.
 
 use std::{env, error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -18,11 +18,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let peer: Peer = address.unwrap_or_else(|| server.local_addr().to_string()).parse()?;
 
     let transport = Transport::new(TransportConfig::default())?;
-    // Every broker that creates topics on demand has this one.
+    // This topic exists on every broker that creates topics on demand.
     let request = Request::new(GET_ROUTEINFO_BY_TOPIC, &[("topic", "TBW102")]);
     let completed = transport.call(&peer, request, Duration::from_secs(30)).await?;
 
-    // A response of any status completes a call.
+    // A call returns `Ok` for any response, so check the status.
     let response = &completed.response;
     if response.code() != Code::SUCCESS {
         return Err(format!("the name server has answered {}", response.code()).into());

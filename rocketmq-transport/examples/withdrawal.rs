@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     assert!(timeout(SECOND, call).await.is_err());
     println!("requests in flight after the drop: {}", transport.usage().client.requests);
 
-    // The socket has room again. The first frame that the peer reads is that of the next request.
+    // The socket accepts bytes again. The first frame that the peer reads belongs to the next request.
     let mut broker = network.accept().await;
     broker.accept_all();
     let (completed, seen) =

@@ -1,7 +1,8 @@
 //! Requests, responses, and their frames.
 //!
-//! A [`Request`] has a [`Code`], a [`Header`] and a body. What arrives from a peer is a [`Command`]. A transport encodes and decodes frames by
-//! itself; [`decode_frame`] is for programs that read them elsewhere.
+//! A [`Request`] consists of a [`Code`], a [`Header`] and a body. A request or response received from a peer
+//! is a [`Command`]. The transport encodes and decodes frames for you; use [`decode_frame`] to read frames
+//! from another source.
 
 mod binary;
 pub(crate) mod command;

@@ -1,7 +1,8 @@
-//! The settings of a transport, and the options of one call.
+//! Transport settings and per-call options.
 //!
-//! [`TransportConfig`] has the limits and timeouts, and [`CallOptions`] the deadline and class of a call. A [`Signer`] such as [`AclSigner`]
-//! authenticates requests. A [`PeerRequestHandler`] serves those that peers send.
+//! [`TransportConfig`] holds the limits and timeouts, and [`CallOptions`] holds a call's deadline and class.
+//! A [`Signer`] such as [`AclSigner`] authenticates outgoing requests. A [`PeerRequestHandler`] serves the
+//! requests that peers send.
 
 pub(crate) mod options;
 pub(crate) mod parse;
@@ -39,76 +40,85 @@ use crate::{
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TransportConfig {
-    /// The limit for data requests and long polls to all peers together. Default 65,536 requests and 512 MiB.
+    /// The combined limit for data requests and long polls across all peers. Default 65,536 requests and 512
+    /// MiB.
     pub client_limit: Limit,
-    /// The limit for data requests and long polls to one peer together. Default 16,384 requests and 128 MiB.
+    /// The combined limit for data requests and long polls to one peer. Default 16,384 requests and 128 MiB.
     pub peer_limit: Limit,
-    /// The limit for control requests to one peer. It is independent of the others, so that heartbeats go out under full saturation. Default
-    /// 64 requests and 1 MiB.
+    /// The limit for control requests to one peer. It is independent of the other limits, so heartbeats are
+    /// still sent when those are exhausted. Default 64 requests and 1 MiB.
     pub control_limit: Limit,
     /// The limit for data requests to one peer. Default 16,384 requests and 128 MiB.
     pub data_limit: Limit,
     /// The limit for long polls to one peer. Default 4,096 requests and 16 MiB.
     pub long_poll_limit: Limit,
-    /// The limit for requests that a peer sends on one connection and that are being handled. The same limit applies to the responses that
-    /// wait for the socket. Default 65,536 requests and 32 MiB. Each counts 512 bytes more than its frame, so the bytes are reached first.
+    /// The per-connection limit for peer-initiated requests that are being handled. The same limit applies to
+    /// responses waiting to be written. Default 65,536 requests and 32 MiB. Each request is charged its frame
+    /// length plus 512 bytes, so with the defaults the byte limit is reached first.
     pub peer_request_limit: Limit,
-    /// How long [handling](crate::PeerRequestHandler) a request of a peer may take. Default 60 s.
+    /// How long [handling](crate::PeerRequestHandler) a peer's request may take. Default 60 s.
     pub peer_request_timeout: Duration,
-    /// The largest frame written or read, including its length word. Default and maximum 16 MiB, the limit of brokers (`NettyDecoder`).
+    /// The largest frame written or read, including its length prefix. Default and maximum 16 MiB, which is
+    /// also the brokers' limit (`NettyDecoder`).
     ///
-    /// Brokers do not limit the frames that they write. So at the maximum, [bulk connections](crate::Transport::bulk) read frames of up to
-    /// 160 MiB. A lower limit applies to them, too.
+    /// Brokers do not limit the frames that they write. If this setting is at its maximum,
+    /// [bulk connections](crate::Transport::bulk) therefore read frames of up to 160 MiB. Any lower value
+    /// applies to bulk connections as well.
     pub max_frame_bytes: usize,
-    /// The largest header written or read. Default 1 MiB, maximum 16 MiB - 1, since its length has 24 bits.
+    /// The largest header written or read. Default 1 MiB, maximum 16 MiB - 1, since the length is a 24-bit
+    /// field.
     pub max_header_bytes: usize,
     /// How long a received frame may be incomplete before the connection is closed. Default 30 s.
     pub max_frame_read: Duration,
     /// How long writing one frame may take. The connection is closed after that, which fails all of its
     /// requests. Default [`Duration::MAX`], which means no limit.
     pub max_frame_write: Duration,
-    /// How long the socket may accept nothing while a frame waits, flushing included. The connection is
-    /// closed after that, which fails all of its requests. Default [`Duration::MAX`], which means no limit: a
-    /// stalled connection is [retired](RetirePolicy::OnSilence) instead.
+    /// How long a write or flush may make no progress. The connection is closed after that, which fails all
+    /// of its requests. Default [`Duration::MAX`], which means no limit: a stalled connection is
+    /// [retired](RetirePolicy::OnSilence) instead.
     pub max_write_stall: Duration,
-    /// The timeout of one dial, including name resolution and any handshake. Default 3 s.
+    /// The timeout for one connection attempt (a dial), including name resolution and any handshake. Default
+    /// 3 s.
     pub connect_timeout: Duration,
-    /// The pause after the first failed dial. It doubles with each further failure, up to [`max_backoff`](Self::max_backoff), and is reduced by
-    /// up to half at random. Default 100 ms.
+    /// The backoff after the first failed dial. It doubles with each further failure, up to
+    /// [`max_backoff`](Self::max_backoff), and jitter shortens it by up to half. Default 100 ms.
     pub min_backoff: Duration,
-    /// The longest pause after a failed dial. Default 5 s, maximum one day.
+    /// The maximum backoff after a failed dial. Default 5 s, maximum one day.
     pub max_backoff: Duration,
-    /// When a silent connection is retired. Default [`RetirePolicy::OnSilence`].
+    /// When to retire an unresponsive connection. A retired connection accepts no new requests and finishes
+    /// those in flight. Default [`RetirePolicy::OnSilence`].
     pub retire: RetirePolicy,
-    /// How long no response may be received, while one is due, before a connection counts as silent. Default 1 s.
+    /// How long a connection with an overdue response may go without receiving any response before it counts
+    /// as silent. Default 1 s.
     pub min_silence: Duration,
     /// How long an abandoned request is remembered, so that its late response can be matched to it. Default 60 s.
     pub late_window: Duration,
-    /// How many abandoned requests one connection remembers. Beyond that the oldest are forgotten, and their late responses count as
-    /// unsolicited. Default 4,096.
+    /// How many abandoned requests one connection remembers, each as a tombstone. Beyond that the oldest are
+    /// forgotten, and their late responses count as unsolicited. Default 4,096.
     pub max_tombstones: usize,
     /// How long a retired connection may take to finish its requests. It is closed after that, and the remaining requests fail. Default 120 s.
     pub max_drain: Duration,
     /// How long a connection may be unused before it is replaced. Brokers close unused connections after 120 s. Default 100 s.
     /// For [bulk connections](crate::Transport::bulk) it is at most 45 s.
     pub max_idle: Duration,
-    /// How long a peer may have neither connections nor requests before all its state is released, including the pause after failed dials.
-    /// Default 5 min.
+    /// How long a peer may go without connections and requests before all its state is released, including
+    /// the reconnect backoff. Default 5 min.
     pub max_peer_idle: Duration,
-    /// The opaque of the first request of each connection. Default -1,000,000.
+    /// The opaque (correlation id) of the first request on each connection. Default -1,000,000.
     ///
-    /// Apache's proxy reports some failures under a counter of its own, which begins at 0 and grows with each request. Opaques that begin
-    /// well below 0 never catch up with it, so that such a response ends no other request.
+    /// Apache's proxy tags some error responses with its own counter instead of the request's opaque. That
+    /// counter starts at 0 and grows with each request. Opaques that start well below 0 never catch up with
+    /// it, so such a response cannot complete the wrong request.
     pub first_opaque: i32,
     /// The number of requests after which a connection is replaced, since no opaque is used twice on it. Default and maximum 2^32, the number
     /// of opaques.
     pub opaques_per_connection: u64,
     /// The encoding of written headers. Received frames may use either. Default JSON.
     pub header_encoding: HeaderEncoding,
-    /// The `version` field of each request (`MQVersion`). Default 479, which is 5.3.3. Servers send go-away responses and routes in standard JSON
-    /// to clients of this version.
+    /// The `version` field of each request (`MQVersion`). Default 479, which is 5.3.3. Clients of this
+    /// version receive go-away responses, and get routes in standard JSON.
     pub version: i16,
-    /// Whether the transport logs failed requests. A layer above that logs them itself turns this off. Default on.
+    /// Whether the transport logs failed requests. Turn this off if a higher layer logs them. Default on.
     pub failure_log: FailureLog,
 }
 
@@ -159,7 +169,7 @@ impl TransportConfig {
         FrameLimits { max_frame_bytes: self.max_frame_bytes, max_header_bytes: self.max_header_bytes }
     }
 
-    /// The settings of the bulk connections of a transport that has these settings.
+    /// Derives the settings for bulk connections.
     pub(crate) fn for_bulk(&self) -> Self {
         let is_lowered = self.max_frame_bytes < MAX_FRAME_BYTES;
         let max_frame_bytes = if is_lowered { self.max_frame_bytes } else { MAX_BULK_FRAME_BYTES };
@@ -176,7 +186,7 @@ impl TransportConfig {
         }
     }
 
-    /// The limits for requests of peers. Each connection has limits of its own.
+    /// The per-connection limits for peer-initiated requests.
     pub(crate) const fn peer_request_limits(&self) -> Limits {
         let (limit, none) = (self.peer_request_limit, Limit { requests: u64::MAX, bytes: u64::MAX });
         Limits { client: none, peer: none, control: limit, data: limit, long_poll: limit }
@@ -186,7 +196,7 @@ impl TransportConfig {
     ///
     /// # Errors
     ///
-    /// Names the first setting that is out of range.
+    /// Fails if a setting is out of range. The error names the first such setting.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let check =
             |setting, holds: bool, reason| if holds { Ok(()) } else { Err(ConfigError { setting, reason }) };
@@ -238,19 +248,22 @@ impl TransportConfig {
     }
 }
 
-/// When a connection with missing responses is retired.
+/// When to retire a connection whose responses do not arrive.
+///
+/// A retired connection finishes its in-flight requests, while new requests use a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetirePolicy {
-    /// When a response is due and none at all was received for [`min_silence`](TransportConfig::min_silence).
-    /// Also when a request expires unwritten, and for that long the socket has accepted nothing either.
+    /// Retire the connection when a response is overdue and no response at all has arrived for
+    /// [`min_silence`](TransportConfig::min_silence). The same applies when a request times out before it is
+    /// written, if the socket has also accepted no bytes for that long.
     OnSilence,
-    /// At the first response timeout. A request that waits for longer than [`max_drain`](TransportConfig::max_drain) may then fail because
-    /// another one timed out.
+    /// Retire the connection at the first response timeout. A request that waits for longer than
+    /// [`max_drain`](TransportConfig::max_drain) may then fail because another one timed out.
     OnTimeout,
 }
 
-/// Accepts `on-silence` or `on-timeout`, in upper or lower case.
+/// Accepts `on-silence` or `on-timeout`, ignoring case.
 impl FromStr for RetirePolicy {
     type Err = ParseSettingError;
 
@@ -263,13 +276,14 @@ impl FromStr for RetirePolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureLog {
-    /// One `warn` line for each failed request, target `rocketmq::request`.
+    /// Log failed requests at `warn` with the target `rocketmq::request`. Similar failures are rate-limited
+    /// and aggregated, as described for [`LogThrottle`](crate::LogThrottle).
     On,
-    /// None; the layer above logs them.
+    /// Do not log failed requests, for example because a higher layer logs them.
     Off,
 }
 
-/// Accepts `on` or `off`, in upper or lower case.
+/// Accepts `on` or `off`, ignoring case.
 impl FromStr for FailureLog {
     type Err = ParseSettingError;
 
@@ -278,7 +292,7 @@ impl FromStr for FailureLog {
     }
 }
 
-/// A setting that is out of range.
+/// The error returned when a setting is out of range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{setting} {reason}")]
 pub struct ConfigError {
@@ -287,7 +301,7 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"
@@ -296,7 +310,8 @@ impl ConfigError {
 
 /// The limit of brokers (`com.rocketmq.remoting.frameMaxLength`), including the length word.
 const MAX_FRAME_BYTES: usize = 16 << 20;
-/// A response to a POP has up to 32 messages, each of up to 4 MiB by default. The first bytes of TLS or HTTP still announce a longer frame.
+/// A POP response contains up to 32 messages of up to 4 MiB each by default. The first bytes of TLS or HTTP,
+/// read as a length, still exceed this limit, so those protocols are still detected.
 const MAX_BULK_FRAME_BYTES: usize = 160 << 20;
 /// No heartbeat keeps a bulk connection in use, and load balancers forget an idle connection after as little as 50 s.
 const MAX_BULK_IDLE: Duration = Duration::from_secs(45);

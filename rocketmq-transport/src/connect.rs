@@ -1,7 +1,8 @@
-//! Opening the stream to a [`Peer`].
+//! Connecting to a [`Peer`] over TCP, TLS or SOCKS5.
 //!
-//! A transport dials with a [`Connector`], by default a [`TcpConnector`]. Those for TLS and SOCKS5 wrap another one, and yours can return any
-//! [`Stream`].
+//! A transport opens connections ("dials") with a [`Connector`], by default a [`TcpConnector`]. The TLS and
+//! SOCKS5 connectors wrap another connector and require the `tls` and `socks5` features respectively. A
+//! custom connector can return any [`Stream`].
 
 mod addresses;
 mod connector;

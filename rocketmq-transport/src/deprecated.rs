@@ -1,4 +1,4 @@
-//! Earlier names of public items.
+//! Deprecated aliases for renamed public items.
 
 #![expect(deprecated, reason = "the earlier items use each other")]
 

@@ -1,4 +1,4 @@
-//! Why a request has failed.
+//! Request errors.
 //!
 //! A [`TransportError`] says what happened ([`TransportErrorKind`]), where ([`Stage`]), where the time went ([`StageClock`]), and whether the peer
 //! may have acted ([`Certainty`]). If the response can still arrive, a [`LateAnswer`] waits for it.
@@ -26,9 +26,10 @@ use crate::{
     io::peer::Peer,
 };
 
-/// The error of a failed request: what happened, in which stage, where the time went, and what may be assumed of the peer.
+/// The error returned when a request fails. It reports what happened, in which stage, how long each stage
+/// took, and whether the peer may have acted.
 ///
-/// One pointer wide and cheap to clone, since one lost connection ends many calls.
+/// One pointer wide and cheap to clone, since one lost connection fails many calls.
 #[derive(Clone)]
 pub struct TransportError(Arc<Report>);
 
@@ -47,12 +48,12 @@ pub(crate) struct Report {
     pub(crate) budget: Duration,
     pub(crate) bytes: u64,
     pub(crate) last_heard: Option<Duration>,
-    /// The time since the last byte of this request had left, without earlier attempts under the same clock.
+    /// The time since this request's last byte was written. Excludes earlier attempts that share the clock.
     pub(crate) waited: Option<Duration>,
     pub(crate) client_stalled: Option<Duration>,
     pub(crate) peer_late: Option<Duration>,
     pub(crate) late: Option<LateAnswer>,
-    /// Set if a limit passed before the dial that the request waited for had ended.
+    /// Set if the request timed out while its dial was still in progress.
     pub(crate) dial: Option<UnfinishedDial>,
 }
 
@@ -76,7 +77,7 @@ impl TransportError {
         self
     }
 
-    /// Adds how long the client has `stalled` during the life of a request that has run out of time.
+    /// For a request that timed out, records how long the client `stalled` during the request.
     pub(crate) fn with_stall(mut self, stalled: impl FnOnce(&Range<Instant>) -> Option<Duration>) -> Self {
         if let Some(report) = Arc::get_mut(&mut self.0)
             && matches!(report.kind, TransportErrorKind::DeadlineExpired | TransportErrorKind::NotStarted)
@@ -87,7 +88,7 @@ impl TransportError {
         self
     }
 
-    /// Adds when anything was last received from the peer, to the error of a request without a connection.
+    /// For a request that got no connection, records when data was last received from the peer.
     pub(crate) fn last_received(mut self, at: Option<Instant>) -> Self {
         if let Some(report) = Arc::get_mut(&mut self.0) {
             report.last_heard = at.map(|at| report.clock.marked_at().saturating_duration_since(at));
@@ -107,13 +108,13 @@ impl TransportError {
         ErrorChain::with_causes(self.kind(), self.source())
     }
 
-    /// How far the request got.
+    /// The stage in which the request failed.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.0.stage
     }
 
-    /// What may be assumed of the peer.
+    /// Whether the peer may have acted on the request.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         self.0.certainty
@@ -131,37 +132,37 @@ impl TransportError {
         self.0.remote
     }
 
-    /// The connection of the request; set from [`Stage::Signing`] on.
+    /// The connection assigned to the request. Set from [`Stage::Signing`] onwards.
     #[must_use]
     pub fn generation(&self) -> Option<PendingRequestOwner> {
         self.0.generation
     }
 
-    /// The correlation number of the request; set from [`Stage::BeforeWrite`] on.
+    /// The request's correlation id. Set from [`Stage::BeforeWrite`] onwards.
     #[must_use]
     pub fn opaque(&self) -> Option<Opaque> {
         self.0.opaque
     }
 
-    /// The operation.
+    /// The request code.
     #[must_use]
     pub fn code(&self) -> Code {
         self.0.code
     }
 
-    /// The budget that the deadline was created from.
+    /// The timeout from which the deadline was computed.
     #[must_use]
     pub fn budget(&self) -> Duration {
         self.0.budget
     }
 
-    /// The time from the start of the request to its end.
+    /// The time from the start of the request until it failed.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.0.clock.elapsed()
     }
 
-    /// Where that time went.
+    /// The time spent in each stage.
     #[must_use]
     pub fn stage_clock(&self) -> &StageClock {
         &self.0.clock
@@ -173,15 +174,20 @@ impl TransportError {
         self.0.bytes
     }
 
-    /// For a missing response: how long before the end of the request anything was last received on the connection. For a missing
-    /// connection: the same for the earlier connections to the peer. `None` if nothing ever was.
+    /// How long before the failure any data was last received, or `None` if none ever was.
+    ///
+    /// If the response is missing, this refers to the request's connection. If the request got no connection,
+    /// it refers to earlier connections to the peer.
     #[must_use]
     pub fn last_heard(&self) -> Option<Duration> {
         self.0.last_heard
     }
 
-    /// For a missing response: whether anything was received after the last byte of the request had left. If so, the peer is alive and slow
-    /// with this request; if not, it may be frozen or gone. `None` if the request was not completely written.
+    /// If the response is missing, returns whether any data arrived after the request's last byte was
+    /// written.
+    ///
+    /// If data arrived, the peer is alive but slow to handle this request; otherwise it may be frozen or
+    /// gone. Returns `None` if the request was not completely written.
     #[must_use]
     pub fn received_since_written(&self) -> Option<bool> {
         if self.stage() != Stage::AwaitingResponse {
@@ -191,16 +197,21 @@ impl TransportError {
         Some(self.0.last_heard.is_some_and(|heard| heard < waited))
     }
 
-    /// For a missing response: whether the peer has meanwhile answered an earlier request after its end, on any connection, and how long
-    /// after. Such a peer is slow and not silent, even if [this connection](Self::received_since_written) is too new to show it.
+    /// If the response is missing and the peer has meanwhile sent a late response to an earlier request, on
+    /// any connection, returns how late that response was.
+    ///
+    /// Such a peer is slow rather than unresponsive, even if [this connection](Self::received_since_written)
+    /// is too new to show it.
     #[must_use]
     pub fn peer_late(&self) -> Option<Duration> {
         self.0.peer_late
     }
 
-    /// For a request that has run out of time: how much of that time the runtime of its connection stood still, because code has blocked
-    /// it or the process was not scheduled. Each stall counts up to 50 ms too short, and a sum below 50 ms is `None`. A long poll is
-    /// watched only for its first 50 ms.
+    /// If the request timed out, returns how long its connection's runtime was stalled during the request,
+    /// because code blocked the runtime or the process was not scheduled.
+    ///
+    /// Each stall is underestimated by up to 50 ms, and a total below 50 ms is reported as `None`. A long
+    /// poll is monitored only for its first 50 ms.
     #[must_use]
     pub fn client_stalled(&self) -> Option<Duration> {
         self.0.client_stalled
@@ -212,7 +223,7 @@ impl TransportError {
         self.0.late.as_ref()
     }
 
-    /// The stable identifier of the kind, explained in `docs/errors.md`.
+    /// The stable error code, which `docs/errors.md` explains.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         self.0.kind.code_id()
@@ -220,7 +231,8 @@ impl TransportError {
 }
 
 impl TransportError {
-    /// The error of a request that has waited in vain for the probe that failed with `self`. `clock` is that of the request.
+    /// Converts a failed probe's error into the error for the request that waited for the probe. `clock` is
+    /// that request's clock.
     pub(crate) fn of_request_after_probe(self, clock: StageClock) -> Self {
         let probe = &*self.0;
         if matches!(probe.stage, Stage::Route | Stage::Admission | Stage::Connect | Stage::Signing) {

@@ -1,7 +1,10 @@
-//! Faults of a server, such as delays, missing responses and lost connections, for tests of clients.
+//! Server-side fault injection for testing clients: delays, missing responses and lost connections.
 //!
-//! A [`FaultScript`] has the [`Fault`]s of one server, and can be changed while the server runs. The server is started with
-//! [`Server::bind_with_faults`](crate::Server::bind_with_faults), or with [`serve()`] for a single stream.
+//! Requires the `fault-script` feature.
+//!
+//! A [`FaultScript`] holds one server's [`Fault`]s, and can be changed while the server runs. The server is
+//! started with [`Server::bind_with_faults`](crate::Server::bind_with_faults), or with [`serve()`] for a
+//! single stream.
 //!
 //! [`Fault`] implements [`FromStr`](std::str::FromStr) for this text form:
 //!
@@ -24,8 +27,9 @@
 //! cut=out:BYTES:HOW      ended after BYTES to the client; HOW is fin, rst or half
 //! ```
 //!
-//! The faults of the first group are for requests: those with code `code`, or all. Those of the second group are for connections.
-//! [`Fault::parse`] also accepts selectors for numbers in the header of requests ([`FieldSelector`]).
+//! The first group applies to requests: those with the given `code`, or all requests if it is omitted. The
+//! second group applies to connections. [`Fault::parse`] also accepts selectors for numeric header fields
+//! ([`FieldSelector`]).
 //!
 //! # Examples
 //!

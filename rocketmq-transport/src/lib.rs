@@ -1,8 +1,11 @@
-//! Apache RocketMQ requests and responses over TCP, under one deadline.
+//! An asynchronous transport for the Apache RocketMQ remoting protocol, with an end-to-end deadline for each
+//! request.
 //!
-//! [`Transport::call`] sends a request and waits for its response. One deadline covers admission, connecting, signing, queueing, writing and
-//! the wait. A [`TransportError`] contains the [`Stage`] in which the request failed, the time spent in each stage ([`StageClock`]), and what
-//! may be assumed of the peer ([`Certainty`]). Other requests on the same connection are not affected.
+//! [`Transport::call`] sends a request and waits for its response. One deadline covers admission, connecting,
+//! signing, queueing, writing and waiting for the response. A [`TransportError`] contains the [`Stage`] in
+//! which the request failed, the time spent in each stage ([`StageClock`]), and whether the peer may have
+//! acted on it ([`Certainty`]). A request that times out or is cancelled does not affect others on the same
+//! connection.
 //!
 //! The crate implements frames, headers and codes. Topics, queues and brokers are part of `rocketmq-client`.
 //!
@@ -24,7 +27,8 @@
 //! # }
 //! ```
 //!
-//! The items of all modules can also be imported from the root of the crate. The package has examples that need no cluster.
+//! The items in all modules except `fault` and `test_support` are re-exported at the crate root. The package
+//! includes examples that run without a cluster.
 //!
 //! # Features
 //!
@@ -32,15 +36,18 @@
 //! |---|---|---|
 //! | `tls` | connections over TLS | yes |
 //! | `socks5` | connections through SOCKS5 proxies | no |
-//! | `metrics` | metrics of requests and connections, through the facade `metrics` | no |
+//! | `metrics` | metrics of requests and connections, through the `metrics` facade | no |
 //! | `fault-script` | a server with scripted faults | no |
 //! | `test-support` | scripted peers and streams for tests; includes `fault-script` | no |
 //!
 //! # Logs
 //!
-//! The crate logs with `tracing`. A failed request is one `warn` event with the target `rocketmq::request`, its stage, its certainty and the
-//! milliseconds spent in each stage. Unsolicited responses are `warn`, connections `info`, late responses `debug`, and frames `trace`. Bodies,
-//! field values and secrets are never logged.
+//! The crate logs with `tracing`. Failed requests are logged at `warn` with the target `rocketmq::request`,
+//! along with their stage, certainty and the milliseconds spent in each stage. Similar failures are
+//! rate-limited: the first three are logged individually and the rest are aggregated (see [`LogThrottle`]).
+//!
+//! Unsolicited responses are logged at `warn`, connection events at `info`, late responses at `debug`, and
+//! frames at `trace`. Bodies, field values and secrets are never logged.
 
 #![warn(clippy::disallowed_methods)]
 
@@ -65,10 +72,12 @@ pub mod server;
 pub mod test_support;
 mod transport;
 
-/// Admission: limits of the requests and bytes in flight.
+/// Admission control: limits on in-flight requests and bytes.
 ///
-/// A request counts at three [levels](Level), each with a [`Limit`]: its [`Class`] at its peer, the peer, and the whole transport. If one is
-/// reached, the call fails with a [`Refusal`] or waits, as [`Admission`] says. Nothing has been sent then.
+/// A request is charged at three [levels](Level), each with a [`Limit`]: its [`Class`] at its peer, the peer,
+/// and the whole transport. Control requests are charged only at the class level. If a limit is reached, the
+/// call either fails with a [`Refusal`] or waits, depending on [`Admission`]. Nothing is sent before a
+/// request is admitted.
 pub mod admission {
     pub use crate::{
         config::options::Admission,

@@ -1,7 +1,7 @@
-//! What operators see of requests.
+//! Usage snapshots and failure logging.
 //!
-//! [`Usage`] has the resources in use at each peer, and [`InFlight`] lists single requests. [`FailureLine`] and [`LogThrottle`] let a layer above
-//! the transport log its failures in the same form.
+//! [`Usage`] reports the resources in use at each peer, and [`InFlight`] lists individual requests.
+//! [`FailureLine`] and [`LogThrottle`] let a layer above the transport log its failures in the same format.
 
 mod cause;
 pub(crate) mod in_flight;

@@ -1,4 +1,4 @@
-//! The listening side, for mock brokers and tests.
+//! A remoting protocol server, for mock brokers and tests.
 //!
 //! A [`Server`] accepts connections, passes each request to a [`Handler`], and writes its response.
 
@@ -36,7 +36,8 @@ use crate::{core::failure::CloseCause, io::stream::Stream};
 
 /// A listening socket and its connections.
 ///
-/// Dropping it aborts them all. The port is free once the runtime has dropped their tasks.
+/// Dropping the server aborts the listener and all connections. The port is free once the runtime has dropped
+/// their tasks.
 ///
 /// # Examples
 ///
@@ -69,7 +70,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// The error of the operating system, for example if the port is in use.
+    /// Returns the operating system's error, for example if the port is in use.
     ///
     /// # Cancel safety
     ///
@@ -102,9 +103,9 @@ impl Server {
         self.counters.ignored.load(Relaxed)
     }
 
-    /// Closes the server gracefully: it stops listening and reading requests, and requests in flight may continue for
-    /// [`max_drain`](ServerConfig::max_drain). Returns once their responses are written, and all connections and tasks have ended.
-    /// Further calls wait for the same.
+    /// Closes the server gracefully: it stops listening and reading requests, and requests in flight may
+    /// continue for [`max_drain`](ServerConfig::max_drain). Returns once their responses are written, and all
+    /// connections and tasks have finished. Further calls wait for the same shutdown.
     ///
     /// # Cancel safety
     ///
@@ -137,8 +138,8 @@ impl Drop for Server {
     }
 }
 
-/// Serves one client over `stream`, without a listening socket, and returns why the connection ended. `remote` is the address of
-/// the client for the handler.
+/// Serves one client over `stream`, without a listening socket, and returns why the connection closed.
+/// `remote` is the client address passed to the handler.
 ///
 /// # Cancel safety
 ///

@@ -1,8 +1,11 @@
-//! An in-memory network with scripted peers, for tests of this crate and of its users.
+//! An in-memory network with scripted peers, for testing this crate and code built on it.
 //!
-//! A [`Network`] is the connector of a transport. Each connection that the transport opens has a [`ScriptedPeer`] at the other
-//! end, which a test controls step by step. The pipe between them can be limited to the byte, so that a request can be held in
-//! each [`Stage`](crate::Stage). Paused time is supported.
+//! Requires the `test-support` feature.
+//!
+//! A [`Network`] provides a transport's connector. Each connection that the transport opens has a
+//! [`ScriptedPeer`] at the other end, which a test controls step by step. The pipe between them can be made
+//! to accept an exact number of bytes, so that a request can be held in each [`Stage`](crate::Stage). Paused
+//! time is supported.
 //!
 //! The `expect` methods panic if something else happens, or if nothing happens for ten minutes of the test's clock.
 //!

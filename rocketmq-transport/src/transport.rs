@@ -47,32 +47,39 @@ use crate::{
     runtime::{close_signal::CloseSignal, tasks::Tasks},
 };
 
-/// A one-way request whose last byte was accepted by the socket. The peer may never read it.
+/// The result of a one-way request: the socket has accepted its last byte. This does not guarantee that the
+/// peer will read it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Written {
-    /// Where the time went.
+    /// The time spent in each stage.
     pub clock: StageClock,
-    /// The connection that carried it.
+    /// The connection that carried the request.
     pub generation: PendingRequestOwner,
-    /// Its correlation number on that connection.
+    /// The request's correlation id on its connection.
     pub opaque: Opaque,
 }
 
-/// Requests and responses with any number of peers, each over one connection at a time. Requests with long responses can have a
-/// second connection: see [`bulk`](Self::bulk).
+/// Sends requests to any number of peers, multiplexed over one connection per peer.
 ///
-/// Cheap to clone. Connections are opened by the first request that needs them. Dropping the last handle closes them and ends every
-/// task. A transport must be used within a tokio runtime with time and I/O enabled.
+/// Requests with large responses can use a second connection; see [`bulk`](Self::bulk).
+///
+/// Cheap to clone. Connections are opened by the first request that needs them. Dropping the last handle
+/// closes them and stops all background tasks; use [`close`](Self::close) to shut down gracefully. A
+/// transport must be used within a tokio runtime with time and I/O enabled.
 ///
 /// # Runtimes
 ///
-/// A transport can be used from several runtimes at the same time, for example if it is kept in a static. Its connections and tasks run
-/// in one of them: that of [`TransportBuilder::runtime`], else the one it was built in, else that of its first use. When that runtime
-/// ends, the connections end with it, and so do their requests. The next use opens new connections and starts the tasks again, in its
-/// own runtime. The same happens if the runtime has run none of its tasks for a second, as a `current_thread` runtime outside of
-/// `block_on`. The end of another runtime affects its own callers only. Deadlines, `connect_timeout` and the bound of a close are always
-/// kept by the runtime of the caller.
+/// A transport can be used from several runtimes at once, for example if it is stored in a static. Its
+/// connections and tasks run in a single runtime: the one passed to [`TransportBuilder::runtime`], or else
+/// the one in which the transport was built, or else the one in which it is first used.
+///
+/// When that runtime shuts down, the connections close and their requests fail. The next caller opens new
+/// connections and restarts the tasks in its own runtime. The transport also moves if its runtime has polled
+/// none of its tasks for a second, as happens with a `current_thread` runtime outside `block_on`.
+///
+/// Shutting down any other runtime affects only the callers in that runtime. Deadlines, `connect_timeout` and
+/// the time limit of `close` are always enforced by the caller's runtime.
 ///
 /// # Examples
 ///
@@ -95,7 +102,8 @@ pub struct Written {
 pub struct Transport {
     /// The channels that carry the requests of this handle.
     pub(crate) channels: Arc<Channels>,
-    /// The ordinary channels and the bulk ones. They share the limit of the client, the tasks, the numbering of connections and the close.
+    /// The ordinary and the bulk channels. They share the client limit, tasks, connection numbering and close
+    /// signal.
     all: [Arc<Channels>; 2],
 }
 
@@ -104,24 +112,28 @@ impl Transport {
     ///
     /// # Errors
     ///
-    /// The first setting that is out of range.
+    /// Fails if a setting is out of range. The error names the first such setting.
     pub fn new(config: TransportConfig) -> Result<Self, ConfigError> {
         Self::builder(config).build()
     }
 
-    /// Creates a builder, for a connector, a signer, a handler or a runtime.
+    /// Creates a builder, which can set a connector, signer, peer request handler or runtime.
     pub fn builder(config: TransportConfig) -> TransportBuilder {
         TransportBuilder { config, connector: None, signer: None, handler: None, runtime: None }
     }
 
-    /// Returns a handle whose requests use a second connection to each peer, so that no other response waits behind their long ones.
+    /// Returns a handle whose requests use a second connection to each peer, so that large responses do not
+    /// cause head-of-line blocking for other requests.
     ///
-    /// A bulk connection is opened by the first request that needs it, with the same connector, signer and runtime. It has its own pause after
-    /// failed dials and its own limits per peer, and shares [`client_limit`](TransportConfig::client_limit). It reads
-    /// [longer frames](TransportConfig::max_frame_bytes). A peer does not connect it with what was registered on the ordinary connection.
+    /// A bulk connection is opened by the first request that needs it, with the same connector, signer and
+    /// runtime. It has its own reconnect backoff and per-peer limits, and shares
+    /// [`client_limit`](TransportConfig::client_limit). It reads
+    /// [longer frames](TransportConfig::max_frame_bytes). The peer does not associate it with registrations
+    /// made on the ordinary connection.
     ///
-    /// [`usage`](Self::usage), [`in_flight`](Self::in_flight) and [`close`](Self::close) of either handle cover both kinds of connections. The
-    /// methods that take a peer refer to the connection of their handle. All bulk handles of a transport share their connections.
+    /// [`usage`](Self::usage), [`in_flight`](Self::in_flight) and [`close`](Self::close) on either handle
+    /// cover both kinds of connections. Methods that take a peer apply only to the handle's own connection.
+    /// All bulk handles of a transport share their connections.
     ///
     /// # Examples
     ///
@@ -140,9 +152,12 @@ impl Transport {
 
     /// Sends `request` to `peer` and waits for its response.
     ///
-    /// `options` is a budget that starts with the first poll, a deadline, or complete [`CallOptions`](crate::CallOptions). The deadline
-    /// covers admission, connecting, signing, queueing, writing and the wait for the response. A response of any status is a success.
-    /// If this process stalls beyond the deadline, a response that has reached the socket meanwhile still counts.
+    /// `options` is a timeout that starts at the first poll, a deadline, or complete
+    /// [`CallOptions`](crate::CallOptions). The deadline covers admission, connecting, signing, queueing,
+    /// writing and the wait for the response.
+    ///
+    /// Any response is returned as `Ok`, whatever its status code. If this process stalls beyond the
+    /// deadline, a response that reached the socket during the stall is still accepted.
     ///
     /// # Errors
     ///
@@ -151,8 +166,9 @@ impl Transport {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future returns its permits at once. A queued frame is withdrawn, and no byte of it is sent. A frame that was started
-    /// is finished, and the peer may act on it.
+    /// Dropping the future cancels the request and releases its admission permits. A frame that is still
+    /// queued is withdrawn, and none of it is sent. A partly written frame is written to its end, and the
+    /// peer may act on it.
     ///
     /// # Examples
     ///
@@ -166,14 +182,15 @@ impl Transport {
         Call::new(&self.channels, peer, request, Kind::Call, options, Completed::from)
     }
 
-    /// The first half of a [`call`](Self::call): admits, connects, signs and queues `request`. The result is the second
-    /// half, which borrows neither the peer nor the request.
+    /// Performs the first half of a [`call`](Self::call): admits, connects, signs and queues `request`. Await
+    /// the returned [`PendingResponse`] for the result. It borrows neither the peer nor the request.
     ///
-    /// Use it to act on a slow request without giving it up: to ask another peer as well, or to withdraw it.
+    /// Use this to react to a slow request while it is still pending, for example to send a hedged request to
+    /// another peer or to withdraw it.
     ///
     /// # Errors
     ///
-    /// As for [`call`](Self::call). Nothing was sent.
+    /// Same as [`call`](Self::call). Nothing was sent.
     ///
     /// # Cancel safety
     ///
@@ -211,19 +228,20 @@ impl Transport {
         poll_fn(move |cx| call.poll_pending(cx))
     }
 
-    /// Sends `request` as [`call`](Self::call) does, and once more if the server is going away.
+    /// Like [`call`](Self::call), but resends the request once if the server is shutting down.
     ///
-    /// A server that shuts down responds with [`Code::GO_AWAY`](crate::Code::GO_AWAY) and does not carry out the request. Its connection
-    /// accepts no more requests then, and those in flight are finished. The request is sent again on a new connection, under the same
-    /// deadline, with a new opaque and a new signature. If the second response is the same, it is returned.
+    /// A server that shuts down responds with [`Code::GO_AWAY`](crate::Code::GO_AWAY) and does not carry out
+    /// the request. The connection is then retired: it accepts no new requests and finishes those in flight.
+    /// The request is sent again on a new connection, under the same deadline, with a new opaque and a new
+    /// signature. If the second response is also `GO_AWAY`, it is returned.
     ///
     /// # Errors
     ///
-    /// As for [`call`](Self::call).
+    /// Same as [`call`](Self::call).
     ///
     /// # Cancel safety
     ///
-    /// As for [`call`](Self::call).
+    /// Same as [`call`](Self::call).
     pub async fn call_with_resend(
         &self,
         peer: &Peer,
@@ -234,23 +252,25 @@ impl Transport {
         call_with_resend(&self.channels, peer, request, options).await.map(Completed::from)
     }
 
-    /// Leaves the connection `generation` of `peer`, which has responded with [`Code::GO_AWAY`](crate::Code::GO_AWAY): it accepts no more
-    /// requests, and those in flight are finished. The next request opens another connection.
+    /// Retires the connection `generation` to `peer` after it has delivered
+    /// [`Code::GO_AWAY`](crate::Code::GO_AWAY). Requests in flight continue, and the next request opens a new
+    /// connection.
     pub fn leave(&self, peer: &Peer, generation: PendingRequestOwner) {
         self.channels.retire(peer, generation, RetireReason::GoingAway);
     }
 
-    /// Closes the connection `generation` of `peer` if it is retired and only waits for late responses, which are then lost. Returns whether it
-    /// is closed.
+    /// Closes the connection `generation` to `peer` if it is retired and is open only for late responses,
+    /// which are then lost. Returns whether the connection is closed.
     ///
-    /// This ends what the peer keeps per connection, such as a registration. No request can do that on a retired connection.
+    /// Closing makes the peer discard its per-connection state, such as a registration. A retired connection
+    /// cannot carry a request to do that.
     pub fn close_retired(&self, peer: &Peer, generation: PendingRequestOwner) -> bool {
         self.channels.close_retired(peer, generation)
     }
 
-    /// Shortens the current pause between dials to `peer` to [`min_backoff`](TransportConfig::min_backoff), for a caller that can do
-    /// nothing until the peer is back. Later pauses keep their length, and so does one after a
-    /// [permanent failure](crate::TransportErrorKind::is_permanent).
+    /// Shortens the current reconnect backoff for `peer` to [`min_backoff`](TransportConfig::min_backoff),
+    /// for a caller that cannot make progress until the peer is back. This affects neither later backoffs nor
+    /// the backoff after a [permanent failure](crate::TransportErrorKind::is_permanent).
     pub fn shorten_backoff(&self, peer: &Peer) {
         if let Some(channel) = self.channels.existing(peer) {
             channel.shorten_backoff();
@@ -263,16 +283,18 @@ impl Transport {
         self.channels.needs_check(peer, max_silence)
     }
 
-    /// The generation of the current connection to `peer`. `None` if the next request opens another one.
+    /// Identifies the current connection to `peer`. Returns `None` if the next request would open a new
+    /// connection.
     ///
-    /// A peer may forget what it knows of a client when their connection ends. Another generation tells that it has ended.
+    /// A peer may discard its state about a client when their connection closes. A changed generation shows
+    /// that the connection has been replaced.
     #[must_use]
     pub fn generation(&self, peer: &Peer) -> Option<PendingRequestOwner> {
         self.channels.generation(peer)
     }
 
-    /// Waits until the connection `generation` of `peer` has ended. A retired connection ends when it has drained. Returns at once if
-    /// there is no such connection.
+    /// Waits until the connection `generation` to `peer` has closed. A retired connection closes once it has
+    /// drained. Returns immediately if there is no such connection.
     ///
     /// # Cancel safety
     ///
@@ -283,14 +305,16 @@ impl Transport {
         }
     }
 
-    /// Waits until the responses that have arrived from `peer` have completed their calls, also on connections that drain. Returns at once
-    /// if there is no connection.
+    /// Waits until all responses that have already arrived from `peer` have been delivered to their calls,
+    /// including on draining connections. Returns immediately if there is no connection.
     ///
-    /// After a stall of this process, a timer can fire while the response that it waits for is unread in the socket. Call this before
-    /// you act on a timer of your own, and then poll the call again. Deadlines do so by themselves.
+    /// After this process stalls, a timer can fire while the response is sitting unread in the socket. Call
+    /// this method before acting on your own timeout, then poll the call again. The transport's deadlines do
+    /// this automatically.
     ///
-    /// It sends nothing and does not wait for the peer. It gives up after about 50 ms in which the caller's runtime has run, if the runtime
-    /// of a connection does not run or a socket never runs empty.
+    /// This method sends nothing and does not wait for the peer. If a connection's runtime is not running or
+    /// its socket never becomes empty, the method gives up after the caller's runtime has run for about 50
+    /// ms.
     ///
     /// # Cancel safety
     ///
@@ -301,17 +325,20 @@ impl Transport {
         }
     }
 
-    /// When anything was last received from `peer`, on any connection. `None` if nothing was, or the peer has not been used for long.
+    /// Returns when data was last received from `peer` on any connection, or `None` if none was or the peer
+    /// has been evicted as idle.
     #[must_use]
     pub fn last_received(&self, peer: &Peer) -> Option<Instant> {
         self.channels.existing(peer)?.last_received()
     }
 
-    /// How long the runtime of the connections has stood still `since` that time, as in [`TransportError::client_stalled`]. It tells
-    /// whether a timeout of your own is the fault of this process. A stall is noticed only while a dial or a request is in progress, or a
-    /// [task](Self::spawn) waits for its first poll.
+    /// Returns how long the connections' runtime has been stalled since `since`, as in
+    /// [`TransportError::client_stalled`].
     ///
-    /// It visits every peer, so call it only after a failure.
+    /// Use it to tell whether this process caused one of your own timeouts. Stalls are detected only while a
+    /// dial or request is in progress, or while a [task](Self::spawn) is waiting for its first poll.
+    ///
+    /// This iterates over all peers, so call it only after a failure.
     #[must_use]
     pub fn stalled_since(&self, since: Instant) -> Option<Duration> {
         let period = since..Instant::now();
@@ -320,16 +347,19 @@ impl Transport {
         of_peers.max(self.channels.deps.tasks.stalled_during(&period))
     }
 
-    /// Checks the connection to `peer`, before a request that must not be lost with it.
+    /// Probes the connection to `peer` if it may be dead. Call this before a request that must not be lost on
+    /// a dead connection.
     ///
-    /// `probe` is sent in two cases. It should be a request that the peer answers at once.
+    /// `probe` should be a request to which the peer responds immediately. It is sent in two cases:
     ///
-    /// - Nothing was received for longer than `max_silence`. Load balancers and firewalls forget idle connections without a sign.
-    /// - The last connection was lost before its first response, although an earlier one was not. Proxies and forwarded ports accept
-    ///   connections while their server restarts, and close them at once.
+    /// - Nothing has been received for longer than `max_silence`. Load balancers and firewalls drop idle
+    ///   connections silently.
+    /// - The last connection was lost before its first response, although an earlier connection worked.
+    ///   Proxies and forwarded ports accept connections while their server restarts, then close them
+    ///   immediately.
     ///
-    /// Without a response by `deadline` the connection accepts no more requests, and the next one opens another. Callers at the same time
-    /// share one probe.
+    /// If no response arrives by `deadline`, the connection is retired and the next request opens a new one.
+    /// Concurrent callers share one probe.
     ///
     /// # Cancel safety
     ///
@@ -344,16 +374,22 @@ impl Transport {
         check_connection(&self.channels, peer, probe, max_silence, deadline).await;
     }
 
-    /// The version of `peer` (`MQVersion`), before a request with `options` that depends on it. 0 if the peer names none.
+    /// Returns the version of `peer` (`MQVersion`), or 0 if it reports none. Call this before a
+    /// version-dependent request, and pass that request's `options`.
     ///
-    /// It is the highest [version](crate::Command::version) of the responses on the current connection, so a server that was replaced is asked
-    /// again. Responses that a broker passes on from a consumer do not count. If there was no response yet, `probe` is sent, by each
-    /// caller. It should be a request that the peer answers at once; the status does not matter. It ends by the time at which the request has to start.
+    /// The result is the highest [version](crate::Command::version) seen in a response on the current
+    /// connection, so a replaced server is asked again. Responses that a broker relays from a consumer are
+    /// ignored.
+    ///
+    /// If no response has arrived yet, each caller sends `probe`. It should be a request to which the peer
+    /// responds immediately, with any status. The probe times out at the point by which the dependent request
+    /// must start.
     ///
     /// # Errors
     ///
-    /// The probe has failed. The error has its code, and otherwise describes the request that has waited for it: the certainty is never
-    /// `Unknown`, and the wait for the response counts as [`Stage::Connect`](crate::Stage::Connect).
+    /// Fails if the probe fails. The error carries the probe's code but otherwise describes the dependent
+    /// request: the certainty is never `Unknown`, and the wait for the response counts as
+    /// [`Stage::Connect`](crate::Stage::Connect).
     ///
     /// # Cancel safety
     ///
@@ -367,17 +403,18 @@ impl Transport {
         peer_version(&self.channels, peer, probe, options.into_call_options(Instant::now())).await
     }
 
-    /// Sends `request` to `peer` without a response.
+    /// Sends `request` to `peer` as a one-way request, which gets no response.
     ///
-    /// Success means that the socket has accepted the last byte. The peer may never read it.
+    /// Success means that the socket has accepted the last byte. It does not guarantee that the peer will
+    /// read the request.
     ///
     /// # Errors
     ///
-    /// As for [`call`](Self::call).
+    /// Same as [`call`](Self::call).
     ///
     /// # Cancel safety
     ///
-    /// As for [`call`](Self::call).
+    /// Same as [`call`](Self::call).
     pub fn oneway<'a>(
         &'a self,
         peer: &'a Peer,
@@ -390,35 +427,36 @@ impl Transport {
         })
     }
 
-    /// Starts `task` in the runtime of the transport's own tasks, for background tasks of a layer above. The task is dropped if neither that
-    /// runtime nor the caller's is alive.
+    /// Spawns a higher layer's background `task` on the runtime that runs the transport's own tasks. The task
+    /// is dropped if neither that runtime nor the caller's is alive.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.channels.deps.tasks.spawn(task));
     }
 
-    /// Charges bytes that are retained outside of a request, such as a body kept for a retry, at the client level. Dropping the permit
-    /// returns them.
+    /// Charges memory held outside a request, such as a body kept for a retry, against the client limit.
+    /// Dropping the permit releases the bytes.
     ///
-    /// It never waits, and never passes a request that does: if one [waits](crate::Admission::Wait) for the client's limit, these bytes must
-    /// fit besides it. A caller that holds a permit and waits for admission may wait for itself until its deadline: use
-    /// [`Admission::Refuse`](crate::Admission::Refuse) while you hold one.
+    /// This method never waits and never overtakes a waiter: if a request is
+    /// [waiting](crate::Admission::Wait) for the client limit, there must be capacity for both. Use
+    /// [`Admission::Refuse`](crate::Admission::Refuse) while you hold a permit. Otherwise a call may wait
+    /// until its deadline for capacity that your own permit occupies.
     ///
     /// # Errors
     ///
-    /// The client-level limit that was reached.
+    /// Fails if the client limit does not have enough free capacity.
     pub fn retain(&self, bytes: u64) -> Result<Permit, Refusal> {
         self.channels.budget.retain(bytes, Instant::now)
     }
 
-    /// The current usage, per level and peer.
+    /// Returns the current usage by admission level and peer.
     #[must_use]
     pub fn usage(&self) -> Usage {
         let [ordinary, bulk] = &self.all;
         ordinary.usage().with_bulk(bulk.usage())
     }
 
-    /// A snapshot of up to `max` requests in flight and tombstones. Each is as it was when its connection was visited; no lock is held
-    /// for more than one connection or request at a time.
+    /// Returns a snapshot of up to `max` requests that are in flight or remembered for a late response. The
+    /// snapshot is not atomic: it locks only one connection or request at a time.
     #[must_use]
     pub fn in_flight(&self, max: usize) -> InFlight {
         let mut in_flight = InFlight::default();
@@ -428,16 +466,18 @@ impl Transport {
         in_flight
     }
 
-    /// Closes the transport gracefully: refuses new requests, waits up to `bound` for those in flight, ends the others, shuts the connections
-    /// down, and waits for every task.
+    /// Closes the transport gracefully: refuses new requests, waits up to `bound` for those in flight, fails
+    /// any that remain, shuts the connections down, and waits for every task.
     ///
-    /// Requests that are not registered with a connection yet end at once. A second close waits for the same end, up to its own bound.
-    /// [`Duration::MAX`] means no bound besides the deadlines of the requests. If the runtime of the connections is not driven, the close
-    /// returns 100 ms after its bound, and the tasks end when they run again.
+    /// Requests that have not yet been queued on a connection fail immediately. A second call waits for the
+    /// same shutdown, up to its own bound. With [`Duration::MAX`], only the requests' deadlines limit the
+    /// wait. If the connections' runtime is not being driven, this method returns 100 ms after `bound`, and
+    /// the tasks exit when they are next polled.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the close continues without a bound. Call it again to wait for its end.
+    /// If the future is dropped, the shutdown continues without a time limit. Call `close` again to wait for
+    /// it to finish.
     pub async fn close(&self, bound: Duration) -> CloseReport {
         close(&self.all, RequestDeadline::after(bound).at()).await
     }
@@ -449,7 +489,7 @@ impl fmt::Debug for Transport {
     }
 }
 
-/// The settings of a new transport; see [`Transport::builder`].
+/// A builder for a [`Transport`], created by [`Transport::builder`].
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct TransportBuilder {
@@ -467,20 +507,21 @@ impl TransportBuilder {
         self
     }
 
-    /// Sets the signer of all requests. Default: none.
+    /// Sets the signer for all requests. Default: none.
     pub fn signer(mut self, signer: Arc<dyn Signer>) -> Self {
         self.signer = Some(signer);
         self
     }
 
-    /// Sets the handler of requests that peers send. Default: none, and peers receive
+    /// Sets the handler for requests that peers send. Default: none, and peers receive
     /// [`Code::REQUEST_CODE_NOT_SUPPORTED`](crate::Code::REQUEST_CODE_NOT_SUPPORTED).
     pub fn peer_requests(mut self, handler: Arc<dyn PeerRequestHandler>) -> Self {
         self.handler = Some(handler);
         self
     }
 
-    /// Sets the runtime of connections and background tasks. Default: the one in which the transport is built, else that of its first use.
+    /// Sets the runtime for connections and background tasks. Default: the runtime in which the transport is
+    /// built or, if there is none, the runtime in which it is first used.
     ///
     /// Requests can be made in any runtime, see [`Transport`].
     pub fn runtime(mut self, runtime: Handle) -> Self {
@@ -492,7 +533,7 @@ impl TransportBuilder {
     ///
     /// # Errors
     ///
-    /// The first setting that is out of range.
+    /// Fails if a setting is out of range. The error names the first such setting.
     pub fn build(self) -> Result<Transport, ConfigError> {
         self.config.validate()?;
         #[cfg(feature = "metrics")]

@@ -25,13 +25,14 @@ pub struct Code(pub i32);
 impl Code {
     /// Status 0: success.
     pub const SUCCESS: Self = Self(0);
-    /// Status 1: the peer failed for some reason.
+    /// Status 1: an unspecified error at the peer.
     pub const SYSTEM_ERROR: Self = Self(1);
     /// Status 2: the peer is busy and has not carried out the request.
     pub const SYSTEM_BUSY: Self = Self(2);
     /// Status 3: the peer does not know the operation.
     pub const REQUEST_CODE_NOT_SUPPORTED: Self = Self(3);
-    /// Status 1500: the server is shutting down and has not carried out the request. Another one may already serve its address.
+    /// Status 1500: the server is shutting down and has not carried out the request. A replacement may
+    /// already be listening on the same address.
     pub const GO_AWAY: Self = Self(1500);
 }
 
@@ -41,8 +42,8 @@ impl fmt::Display for Code {
     }
 }
 
-/// The number that matches a response to its request. It is unique among the live requests and tombstones of a
-/// generation.
+/// The correlation id that matches a response to its request. It is unique within a connection, among both
+/// pending requests and abandoned ones whose response may still arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Opaque(pub i32);
 
@@ -58,14 +59,14 @@ pub enum HeaderEncoding {
     /// Type byte 0: a JSON object.
     #[default]
     Json,
-    /// Type byte 1: the compact ROCKETMQ form. It has 16 bits for the code. A request with a longer code is sent as
-    /// JSON, since brokers would read another code.
+    /// Type byte 1: the compact ROCKETMQ encoding, which stores the code in 16 bits. A request whose code
+    /// does not fit is sent as JSON, because brokers would otherwise read the wrong code.
     Binary,
 }
 
 /// A request to be sent: code, typed fields and body.
 ///
-/// `Debug` shows the names of the fields and the length of the body, never a value.
+/// `Debug` shows the field names and the body length, never a value.
 #[derive(Clone)]
 pub struct Request<'a> {
     /// The operation.
@@ -77,7 +78,7 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// A request without a body.
+    /// Creates a request without a body.
     #[must_use]
     pub const fn new(code: Code, header: &'a dyn Header) -> Self {
         Self { code, header, body: Bytes::new() }
@@ -89,8 +90,9 @@ impl<'a> Request<'a> {
         Self { body: body.into(), ..self }
     }
 
-    /// The fields of the header in the order in which brokers sign them: by name, compared in UTF-16 units. A name that
-    /// the header writes twice is returned once, with its last value, as brokers read it.
+    /// Returns the header fields in the order in which brokers sign them: sorted by name, in UTF-16 code
+    /// units. If the header writes a name twice, only the last value is returned, which is the one that
+    /// brokers use.
     ///
     /// This is meant for [signers](crate::Signer). It allocates memory for each field.
     ///
@@ -130,9 +132,10 @@ impl fmt::Debug for Request<'_> {
     }
 }
 
-/// A response to be sent by a [server](crate::Server), or to a [request of a peer](crate::PeerRequestHandler).
+/// A response sent by a [server](crate::Server), or in reply to a
+/// [peer's request](crate::PeerRequestHandler).
 ///
-/// `Debug` shows the names of the fields and the length of the body, never a value.
+/// `Debug` shows the field names and the body length, never a value.
 ///
 /// # Examples
 ///
@@ -145,7 +148,7 @@ impl fmt::Debug for Request<'_> {
 pub struct Response {
     /// The status.
     pub code: Code,
-    /// Text for people, usually the reason of a failure.
+    /// Human-readable text, usually the reason for a failure.
     pub remark: Option<Cow<'static, str>>,
     /// The typed fields; `Box::new(())` for none, which allocates nothing.
     pub header: Box<dyn Header>,
@@ -154,20 +157,20 @@ pub struct Response {
 }
 
 impl Response {
-    /// A response with the status `code`, and without a remark, fields or a body.
+    /// Creates a response with the status `code` and no remark, fields or body.
     #[must_use]
     pub fn new(code: Code) -> Self {
         Self { code, remark: None, header: Box::new(()), body: Bytes::new() }
     }
 
-    /// An empty response with the status [`Code::SUCCESS`].
+    /// Creates an empty response with the status [`Code::SUCCESS`].
     #[must_use]
     #[doc(alias = "ok")]
     pub fn success() -> Self {
         Self::new(Code::SUCCESS)
     }
 
-    /// The response to a request with a `code` that this side does not know: [`Code::REQUEST_CODE_NOT_SUPPORTED`].
+    /// Creates the [`Code::REQUEST_CODE_NOT_SUPPORTED`] response to a request with an unknown `code`.
     #[must_use]
     pub fn not_supported(code: Code) -> Self {
         Self::new(Code::REQUEST_CODE_NOT_SUPPORTED)

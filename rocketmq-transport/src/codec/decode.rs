@@ -13,18 +13,18 @@ use super::{
 
 /// Removes the next frame from `buffer` and decodes it. Returns `None` until the whole frame has arrived.
 ///
-/// The announced lengths are checked as soon as they arrive. No memory is reserved for them: the buffer grows with the
-/// bytes that arrive. The header is validated to its end, so that the methods of [`Command`] cannot meet malformed bytes.
-/// The body is not copied, but a frame of at most 4 KiB is copied whole, so that a small command does not keep a large
-/// read buffer alive.
+/// The announced lengths are checked as soon as they arrive. No memory is reserved for them: the buffer grows
+/// with the bytes that arrive. The whole header is validated up front, so the methods of [`Command`] never
+/// encounter malformed bytes. The body is not copied, but a frame of at most 4 KiB is copied whole, so that a
+/// small command does not keep a large read buffer alive.
 ///
-/// Two deviations are accepted: an unpaired surrogate in a JSON text is read as U+FFFD, and a request without an opaque
-/// has opaque 0.
+/// The decoder is lenient in two cases: an unpaired surrogate in a JSON string is read as U+FFFD, and a
+/// request without an opaque gets opaque 0.
 ///
 /// # Errors
 ///
-/// The bytes are not a valid frame. They stay in `buffer`. The stream cannot be read any further, because the start of the
-/// next frame is unknown.
+/// Fails if the bytes are not a valid frame, and leaves them in `buffer`. The stream cannot be read any
+/// further, because the start of the next frame is unknown.
 ///
 /// # Examples
 ///
@@ -71,7 +71,7 @@ pub(crate) fn announced_len(bytes: &[u8]) -> Option<usize> {
 ///
 /// # Errors
 ///
-/// As [`decode_frame`].
+/// Same as [`decode_frame`].
 #[inline]
 pub(crate) fn decode<B: AsRef<[u8]>>(
     buffer: &mut B,

@@ -14,7 +14,8 @@ impl Request<'_> {
     ///
     /// # Errors
     ///
-    /// The frame or its header is over its limit, or the binary form cannot hold the name of a field.
+    /// Fails if the frame or its header exceeds its limit, or if the binary encoding cannot represent a field
+    /// name.
     ///
     /// # Examples
     ///
@@ -43,7 +44,7 @@ impl Request<'_> {
     ///
     /// # Errors
     ///
-    /// As [`encode`](Self::encode).
+    /// Same as [`encode`](Self::encode).
     pub fn encode_oneway(
         &self,
         opaque: Opaque,
@@ -60,7 +61,7 @@ impl Response {
     ///
     /// # Errors
     ///
-    /// As [`Request::encode`].
+    /// Same as [`Request::encode`].
     pub fn encode(
         &self,
         opaque: Opaque,

@@ -5,14 +5,14 @@ mod json;
 
 pub use self::{first_bytes::FirstBytes, json::JsonError};
 
-/// A command that cannot be encoded.
+/// The error returned when a request or response cannot be encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {
     /// The frame would be longer than the limit.
     #[error("frame of {size} bytes is over the limit of {limit}")]
     FrameTooLong {
-        /// The length of the frame, with its four length bytes.
+        /// The frame length, including the four-byte length prefix.
         size: usize,
         /// The limit.
         limit: usize,
@@ -34,22 +34,23 @@ pub enum EncodeError {
 }
 
 impl EncodeError {
-    /// The stable identifier of the failure: `RMQ-T05`.
+    /// The stable error code: `RMQ-T05`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T05"
     }
 }
 
-/// Bytes that are not a valid frame. Cheap to clone: it holds nothing on the heap.
+/// The error returned when received bytes are not a valid frame. Cheap to clone: it holds nothing on the
+/// heap.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
-    /// The frame is over the limit. Most other protocols are reported like this, since their first bytes are read as
-    /// a length.
+    /// The frame exceeds the limit. A peer that speaks another protocol usually causes this error, because
+    /// its first bytes are read as a length.
     #[error("frame of {size} bytes is over the limit of {limit}; it begins with {first}")]
     TooLong {
-        /// The length of the frame, with its four length bytes.
+        /// The frame length, including the four-byte length prefix.
         size: u64,
         /// The limit.
         limit: usize,
@@ -114,7 +115,7 @@ pub enum FrameError {
         /// The rest of the header, in bytes.
         room: usize,
     },
-    /// A text in a binary header is not UTF-8.
+    /// A string in a binary header is not valid UTF-8.
     #[error("binary header: {part} is not UTF-8")]
     NotUtf8 {
         /// The name of the part.
@@ -123,13 +124,13 @@ pub enum FrameError {
     /// A binary header has bytes after its last field.
     #[error("binary header: {left} bytes are left over behind its last field")]
     LeftOver {
-        /// The number of these bytes.
+        /// The number of trailing bytes.
         left: usize,
     },
 }
 
 impl FrameError {
-    /// The stable identifier of the failure: `RMQ-T12`.
+    /// The stable error code: `RMQ-T12`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T12"

@@ -4,7 +4,8 @@ use std::{any::type_name, borrow::Cow, fmt, str::FromStr};
 
 use super::command::FieldError;
 
-/// A field that was looked up with [`Command::select`](crate::Command::select). The command may not have it.
+/// The result of looking up a field with [`Command::select`](crate::Command::select). The field may be
+/// absent.
 ///
 /// `Debug` shows the name and the length of the value, never the value.
 #[derive(Clone)]
@@ -32,27 +33,27 @@ impl<'a> Field<'a> {
         self.value.as_deref()
     }
 
-    /// The value, borrowed from the frame of the command unless it contains escapes; `None` if the field is missing,
-    /// null or empty.
+    /// The value, borrowed from the command's frame unless it contains escapes; `None` if the field is
+    /// missing, null or empty.
     #[must_use]
     pub fn into_value(self) -> Option<Cow<'a, str>> {
         self.value
     }
 
-    /// The value as a `T`; `None` if the field is missing, null or empty.
+    /// Parses the value as a `T`. Returns `None` if the field is missing, null or empty.
     ///
     /// # Errors
     ///
-    /// The value does not parse as a `T`.
+    /// Fails if the value cannot be parsed as a `T`.
     pub fn parse<T: FromStr>(&self) -> Result<Option<T>, FieldError> {
         self.value.as_deref().map(|value| value.parse().map_err(|_| self.error::<T>())).transpose()
     }
 
-    /// The value of a mandatory field as a `T`.
+    /// Parses the value of a required field as a `T`.
     ///
     /// # Errors
     ///
-    /// The field is missing, null or empty, or its value does not parse as a `T`.
+    /// Fails if the field is missing, null or empty, or cannot be parsed as a `T`.
     pub fn require<T: FromStr>(&self) -> Result<T, FieldError> {
         match self.value.as_deref().and_then(|value| value.parse().ok()) {
             Some(value) => Ok(value),

@@ -15,7 +15,7 @@ pub struct EncodeOptions {
     pub version: i16,
 }
 
-/// Everything that is encoded of a command, except its body.
+/// All parts of an outgoing command except its body.
 #[derive(Clone, Copy)]
 pub(crate) struct CommandParts<'a> {
     pub(crate) code: Code,
@@ -31,7 +31,7 @@ pub(crate) struct CommandParts<'a> {
 }
 
 impl<'a> CommandParts<'a> {
-    /// A request with a response, without a signature.
+    /// The parts of an unsigned request that expects a response.
     pub(crate) fn request(request: &'a Request<'_>, opaque: Opaque, options: EncodeOptions) -> Self {
         Self {
             code: request.code,

@@ -5,10 +5,11 @@ use super::{
     error::{EncodeError, FirstBytes, FrameError},
 };
 
-/// Limits of frames in both directions.
+/// Size limits for sent and received frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameLimits {
-    /// The maximum length of a frame in bytes, with its four length bytes. Default 16 MiB, the limit of the brokers.
+    /// The maximum frame length in bytes, including the four-byte length prefix. Default 16 MiB, which is
+    /// also the brokers' limit.
     pub max_frame_bytes: usize,
     /// The maximum length of a header in bytes. Default 1 MiB.
     pub max_header_bytes: usize,

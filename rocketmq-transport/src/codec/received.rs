@@ -15,11 +15,11 @@ use super::{
 };
 use crate::error::excerpt::{Excerpt, field_names};
 
-/// A received request or response. It keeps its frame, and decodes texts and fields when they are read.
+/// A received request or response. It holds on to its frame and decodes strings and fields on access.
 ///
-/// The header was validated when it arrived, so no method fails because of malformed bytes. Texts are borrowed from
-/// the frame unless they contain escapes. `Debug` shows the names of the fields, the length of the body and the
-/// shortened remark, but no values.
+/// The header was validated when it arrived, so no method fails because of malformed bytes. Strings are
+/// borrowed from the frame unless they contain escapes. `Debug` shows the field names, the body length and
+/// the truncated remark, but no values.
 #[derive(Clone)]
 pub struct Command {
     frame: Bytes,
@@ -39,7 +39,7 @@ impl Command {
         Code(self.header.code)
     }
 
-    /// The number that matches a response to its request.
+    /// The correlation id that matches a response to its request.
     #[must_use]
     pub fn opaque(&self) -> Opaque {
         Opaque(self.header.opaque)
@@ -57,7 +57,7 @@ impl Command {
         self.header.flag & FLAG_RESPONSE != 0
     }
 
-    /// Whether this is a request without a response.
+    /// Whether this is a one-way request, which expects no response.
     #[must_use]
     pub fn is_oneway(&self) -> bool {
         !self.is_response() && self.header.flag & FLAG_ONEWAY != 0
@@ -81,20 +81,20 @@ impl Command {
         Some(language_name(text)).filter(|name| !name.is_empty())
     }
 
-    /// Text for people, such as the reason of a failure; `None` if missing, null or empty.
+    /// Human-readable text, such as the reason for a failure; `None` if missing, null or empty.
     #[must_use]
     pub fn remark(&self) -> Option<Cow<'_, str>> {
         let raw = self.part(self.header.remark)?;
         Some(self.text(raw)).filter(|remark| !remark.is_empty())
     }
 
-    /// The encoding of the header. A response may have another encoding than its request.
+    /// The header's encoding. A response may be encoded differently from its request.
     #[must_use]
     pub fn encoding(&self) -> HeaderEncoding {
         self.encoding
     }
 
-    /// The value of field `name`; `None` if missing, null or empty. The last value counts if the field was sent
+    /// The value of field `name`; `None` if missing, null or empty. The last value wins if the field was sent
     /// twice.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<Cow<'_, str>> {
@@ -102,10 +102,11 @@ impl Command {
         value
     }
 
-    /// Several fields in the order of `names`, each with the value that [`field`](Self::field) returns.
+    /// Looks up several fields at once and returns them in the order of `names`. Each value is the one that
+    /// [`field`](Self::field) would return.
     ///
-    /// One pass over the header finds all of them. Each call of `field`, [`parse`](Self::parse) or
-    /// [`require`](Self::require) needs a pass of its own.
+    /// This scans the header once, whereas every call to `field`, [`parse`](Self::parse) or
+    /// [`require`](Self::require) scans it again.
     ///
     /// # Examples
     ///
@@ -121,11 +122,12 @@ impl Command {
         self.find(names, |at, value| Field::new(names[at], value))
     }
 
-    /// Field `name` as a `T`; `None` if it is missing, null or empty.
+    /// Parses the field `name` as a `T`. Returns `None` if it is missing, null or empty.
     ///
     /// # Errors
     ///
-    /// The value does not parse as a `T`. The frame itself is valid, so the connection can still be used.
+    /// Fails if the value cannot be parsed as a `T`. The frame itself is valid, so the connection can still
+    /// be used.
     ///
     /// # Examples
     ///
@@ -139,18 +141,18 @@ impl Command {
         Field::new(name, self.field(name)).parse()
     }
 
-    /// The mandatory field `name` as a `T`.
+    /// Parses the required field `name` as a `T`.
     ///
     /// # Errors
     ///
-    /// The field is missing, null or empty, or does not parse as a `T`. The frame itself is valid, so the connection can
-    /// still be used.
+    /// Fails if the field is missing, null or empty, or cannot be parsed as a `T`. The frame itself is valid,
+    /// so the connection can still be used.
     pub fn require<T: FromStr>(&self, name: &'static str) -> Result<T, FieldError> {
         Field::new(name, self.field(name)).require()
     }
 
-    /// All fields as names and values, in the order in which they were sent, with duplicates. A null value is an
-    /// empty text.
+    /// Iterates over all field names and values in wire order, including duplicates. A null value is returned
+    /// as an empty string.
     pub fn fields(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> + '_ {
         let fields = self.part(self.header.fields).unwrap_or_default();
         match self.encoding {
@@ -165,7 +167,7 @@ impl Command {
         &self.frame[self.body_at as usize..]
     }
 
-    /// The body without a copy. It keeps the memory of the whole frame alive.
+    /// Returns the body without copying it. The result keeps the whole frame's memory alive.
     #[must_use]
     pub fn body_bytes(&self) -> Bytes {
         self.frame.slice(self.body_at as usize..)

@@ -1,4 +1,4 @@
-//! The options of a call.
+//! Per-call options.
 
 use std::{str::FromStr, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// The options of a call.
+/// Per-call options.
 ///
 /// Created from a [`RequestDeadline`], with defaults for everything else.
 ///
@@ -31,11 +31,12 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct CallOptions {
-    /// The latest end of the call, unless `expiry` says otherwise.
+    /// When the call times out, unless `expiry` allows it to continue.
     pub deadline: RequestDeadline,
-    /// When the call ends without a response. Default: at its deadline.
+    /// When to stop waiting for the response. Default: at the deadline.
     pub expiry: ExpiryPolicy,
-    /// When the first byte of the frame must have left. A call that has started continues to its deadline. Default: no such limit.
+    /// When the first byte of the frame must have been written. A call that has started by then continues
+    /// until its deadline. Default: no such limit.
     pub start_by: Option<Instant>,
     /// When [`PendingResponse::until_overdue`](crate::PendingResponse::until_overdue) stops waiting. The request
     /// continues. Default: never.
@@ -43,13 +44,15 @@ pub struct CallOptions {
     /// How long the call may wait for one dial. It then fails with [`NotStarted`](crate::TransportErrorKind::NotStarted), while the dial
     /// continues for other calls. Default [`Duration::MAX`], which means no such limit.
     pub connect_within: Duration,
-    /// The class, which selects the limit and the lane. Default data.
+    /// The request class, which selects the admission limit and the write priority. Default [`Class::Data`].
     pub class: Class,
-    /// What happens if an admission limit is reached. Default refuse.
+    /// What happens if an admission limit is reached. Default [`Admission::Refuse`].
     pub admission: Admission,
-    /// How long the peer was asked to hold the response back. A missing response counts as silence only after that. Default zero.
+    /// How long the peer was asked to hold the request, as in a long poll. A missing response counts as
+    /// silence only after this time. Default zero.
     pub suspend: Duration,
-    /// A clock with the time spent so far, which the call continues. Default: a clock that starts with the call.
+    /// Stage timings from earlier work, to which the call adds its own. Default: a new clock that starts with
+    /// the call.
     pub clock: Option<StageClock>,
 }
 
@@ -83,15 +86,16 @@ impl From<RequestDeadline> for CallOptions {
 /// What happens if an admission limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Admission {
-    /// The call fails at once.
+    /// The call fails immediately.
     #[default]
     Refuse,
-    /// The call waits in turn, until its deadline: first come, first served within a class at a peer; classes and peers take turns. What
-    /// is left of a limit is reserved for the next call in turn, even if a smaller one would fit.
+    /// The call waits for capacity until its deadline. Calls with the same class and peer are admitted in
+    /// FIFO order; classes and peers are served round-robin. Free capacity is reserved for the next waiter,
+    /// even if a smaller call would fit.
     Wait,
 }
 
-/// Accepts `refuse` or `wait`, in upper or lower case.
+/// Accepts `refuse` or `wait`, ignoring case.
 impl FromStr for Admission {
     type Err = ParseSettingError;
 
@@ -100,15 +104,17 @@ impl FromStr for Admission {
     }
 }
 
-/// The options of a call in one of three forms: a budget, a deadline, or complete [`CallOptions`].
+/// A value that can be passed as a call's options: a timeout (the call's budget), a deadline, or full
+/// [`CallOptions`].
 ///
-/// A budget becomes a deadline when the call is first polled; [`Duration::MAX`] means never, and zero means already expired. It saves the
-/// clock reading of a deadline that is created just before. The conversion should be fast: the clock is not read after it.
+/// A timeout becomes a deadline when the call is first polled; [`Duration::MAX`] means never, and zero means
+/// already expired. Passing a timeout saves one clock read over creating a deadline just before the call.
+/// Implementations should be fast, because the clock is not read again after the conversion.
 #[diagnostic::on_unimplemented(
     note = "pass a `Duration`, a `RequestDeadline` or `CallOptions`; for an `Instant`, use `RequestDeadline::until`"
 )]
 pub trait IntoCallOptions: Copy + Send + Unpin {
-    /// The options of a call that is first polled at `now`.
+    /// Returns the options for a call that is first polled at `now`.
     fn into_call_options(self, now: Instant) -> CallOptions;
 }
 

@@ -1,11 +1,12 @@
-//! Settings from text.
+//! Parsing settings from strings.
 
 use std::str::FromStr;
 
 use super::text::trim;
 use crate::{codec::command::HeaderEncoding, error::excerpt::Excerpt};
 
-/// A text is no value of a setting. The message says what is accepted.
+/// The error returned when a string is not a valid value for a setting. The message lists the accepted
+/// values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid value \"{text}\": expected {expected}")]
 pub struct ParseSettingError {
@@ -14,12 +15,13 @@ pub struct ParseSettingError {
 }
 
 impl ParseSettingError {
-    /// The error for `text`, of which an excerpt is kept. `expected` describes the accepted values.
+    /// Creates the error for `text`, of which an excerpt is kept. `expected` describes the accepted values.
     pub fn new(text: &str, expected: impl Into<String>) -> Self {
         Self { text: Excerpt::name(text).to_string(), expected: expected.into() }
     }
 
-    /// The value that `text` names. Case, `-`, `_` and surrounding space do not matter. Shared with `rocketmq-client`.
+    /// Looks up `text` in `values`, ignoring case, `-`, `_` and surrounding whitespace. Shared with
+    /// `rocketmq-client`.
     #[doc(hidden)]
     pub fn choose<T: Copy>(text: &str, values: &[(&str, T)]) -> Result<T, Self> {
         let letters = |name: &str| trim(name).replace(['-', '_'], "").to_ascii_lowercase();
@@ -30,14 +32,14 @@ impl ParseSettingError {
         })
     }
 
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"
     }
 }
 
-/// Accepts `json` or `binary`, in upper or lower case.
+/// Accepts `json` or `binary`, ignoring case.
 impl FromStr for HeaderEncoding {
     type Err = ParseSettingError;
 

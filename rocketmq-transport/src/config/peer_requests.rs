@@ -1,4 +1,4 @@
-//! The interface to the code that handles the requests of a peer.
+//! The trait for handling peer-initiated requests.
 
 use std::{fmt, future::Future, pin::Pin};
 
@@ -7,11 +7,12 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Handles the requests that peers send over the connections of a transport, for example the notices of a broker.
+/// Handles requests that peers send over a transport's connections, such as broker notifications.
 ///
-/// Each request has a task of its own, so that a slow handler delays neither responses nor other requests of the connection. It must not
-/// block its thread. A connection has at most [`peer_request_limit`](crate::TransportConfig::peer_request_limit) such tasks. The peer
-/// receives [`Code::SYSTEM_BUSY`](crate::Code::SYSTEM_BUSY) for any further request, and one-way requests are dropped.
+/// Each request runs in its own task, so that a slow handler delays neither responses nor other requests on
+/// the connection. The handler must not block its thread. A connection runs at most
+/// [`peer_request_limit`](crate::TransportConfig::peer_request_limit) such tasks. Beyond that limit, the peer
+/// receives [`Code::SYSTEM_BUSY`](crate::Code::SYSTEM_BUSY), and one-way requests are dropped.
 ///
 /// # Examples
 ///
@@ -34,16 +35,18 @@ use crate::{
 /// # Ok::<(), rocketmq_transport::ConfigError>(())
 /// ```
 pub trait PeerRequestHandler: Send + Sync + fmt::Debug {
-    /// Handles `request` of `peer`, and returns the response. `None` sends no response. The response to a one-way request is dropped.
+    /// Handles `request` from `peer` and returns the response, or `None` to send none. The response to a
+    /// one-way request is discarded.
     ///
-    /// The future is dropped when the connection ends. After [`peer_request_timeout`](crate::TransportConfig::peer_request_timeout) it is
-    /// dropped as well, and the peer receives [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR).
+    /// The future is dropped when the connection closes. After
+    /// [`peer_request_timeout`](crate::TransportConfig::peer_request_timeout) it is dropped as well, and the
+    /// peer receives [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR).
     ///
     /// # Panics
     ///
-    /// A panic ends this request alone. The peer receives [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR).
+    /// A panic fails only this request. The peer receives [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR).
     fn handle<'a>(&'a self, peer: &'a Peer, request: Command) -> Handling<'a>;
 }
 
-/// A request of a peer that is being handled.
+/// The future returned by [`PeerRequestHandler::handle`].
 pub type Handling<'a> = Pin<Box<dyn Future<Output = Option<Response>> + Send + 'a>>;

@@ -1,4 +1,4 @@
-//! Signers of requests, and the one for access control.
+//! The request signing trait, and its implementation for RocketMQ access control (ACL).
 
 use std::{borrow::Cow, error::Error, fmt, future::Future, iter, pin::Pin, sync::Arc};
 
@@ -13,15 +13,16 @@ use crate::codec::{Command, command::Request};
 ///
 /// # Panics
 ///
-/// All users of a transport share its signer, including background tasks of a client, so a panic is caught. It fails only the
-/// request to be signed, with [`SigningFailed`](crate::TransportErrorKind::SigningFailed) and a [`Panicked`](crate::Panicked) as its
-/// source, and nothing of the request is sent. The next request is signed as usual. A panic of a [`Header`](crate::Header) is not
-/// caught: it unwinds the task that polls the request, to which the header belongs.
+/// All users of a transport share its signer, including background tasks of a client, so a panic is caught.
+/// It fails only the request being signed, with [`SigningFailed`](crate::TransportErrorKind::SigningFailed)
+/// and a [`Panicked`](crate::Panicked) as its source, and nothing of the request is sent. The next request is
+/// signed as usual. A panic in a [`Header`](crate::Header) is not caught: it unwinds the task that polls the
+/// header's request.
 ///
 /// # Examples
 ///
-/// For Apache's access control, use [`AclSigner`]. This signer adds a token, as a gateway might ask for. The
-/// package's example `signer` has one that waits for its token.
+/// For Apache's access control, use [`AclSigner`]. The signer below adds a token, as a gateway might require.
+/// The package's `signer` example shows a signer that waits for its token.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -55,22 +56,23 @@ pub trait Signer: Send + Sync + fmt::Debug {
     /// again with its actual size. It can then be refused, or wait again.
     fn max_header_bytes(&self) -> usize;
 
-    /// Signs header and body of `request`. The opaque is not signed, so the signature stays valid if the request is encoded again
-    /// with another opaque.
+    /// Signs the header and body of `request`. The opaque is not signed, so the signature stays valid if the
+    /// request is encoded again with another opaque.
     fn sign<'a>(&'a self, request: &'a Request<'a>) -> Signing<'a>;
 }
 
 /// The fields to add to the header, in this order.
 pub type Signature = Vec<(Cow<'static, str>, String)>;
 
-/// The error of a signer.
+/// The error returned by a signer.
 pub type SignError = Arc<dyn Error + Send + Sync>;
 
 /// A signature that is available now or later.
 pub enum Signing<'a> {
     /// The result is available.
     Ready(Result<Signature, SignError>),
-    /// The signer has to wait, for example for a token. The deadline of the request includes this, and the future can be dropped.
+    /// The signer has to wait, for example for a token. The wait counts against the request's deadline, and
+    /// the future may be dropped before it completes.
     Pending(Pin<Box<dyn Future<Output = Result<Signature, SignError>> + Send + 'a>>),
 }
 
@@ -87,9 +89,9 @@ impl fmt::Debug for Signing<'_> {
 /// Signs with an access key and a secret key, as brokers with access control require: HMAC-SHA1 over the values of all fields and
 /// the body.
 ///
-/// It adds the fields `AccessKey`, `SecurityToken` if there is one, and `Signature`. They override fields of the header with these
-/// names. No field may be added after signing. The signature has no timestamp, so a recorded request can be replayed. `Debug` shows
-/// no key.
+/// It adds the fields `AccessKey`, `SecurityToken` if there is one, and `Signature`. They override header
+/// fields with the same names. No field may be added after signing. The signature has no timestamp, so a
+/// recorded request can be replayed. `Debug` omits the keys.
 ///
 /// # Examples
 ///
@@ -125,7 +127,7 @@ pub enum AclError {
 }
 
 impl AclError {
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"
@@ -133,11 +135,12 @@ impl AclError {
 }
 
 impl AclSigner {
-    /// A signer for the account `access_key`. Line breaks and byte order marks around keys and tokens are ignored; blanks are not.
+    /// Creates a signer for the account `access_key`. Line breaks and byte order marks around keys and tokens
+    /// are trimmed; spaces are not.
     ///
     /// # Errors
     ///
-    /// If one of the keys is empty.
+    /// Fails if either key is empty.
     pub fn new(access_key: impl Into<String>, secret_key: impl AsRef<str>) -> Result<Self, AclError> {
         let (access_key, secret_key) =
             (trim_line(&access_key.into()).to_owned(), trim_line(secret_key.as_ref()));
@@ -155,7 +158,7 @@ impl AclSigner {
     ///
     /// # Errors
     ///
-    /// If the token is empty.
+    /// Fails if the token is empty.
     pub fn security_token(mut self, token: impl Into<String>) -> Result<Self, AclError> {
         let token = trim_line(&token.into()).to_owned();
         if token.is_empty() {
@@ -165,8 +168,8 @@ impl AclSigner {
         Ok(self)
     }
 
-    /// Whether the received `request` has these credentials and was signed with them. A server uses this to authenticate requests.
-    /// The signatures are compared in constant time.
+    /// Whether the received `request` carries these credentials and was signed with them. A server uses this
+    /// to authenticate requests. The signatures are compared in constant time.
     #[must_use]
     pub fn has_signed(&self, request: &Command) -> bool {
         let received = |name| request.field(name);

@@ -1,4 +1,5 @@
-//! Text as editors and shells save it. Shared with `rocketmq-client`, and not part of the stable API.
+//! Cleans up text from files and environment variables: encodings, byte order marks and quotes. Shared with
+//! `rocketmq-client`, and not part of the stable API.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
@@ -7,13 +8,14 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || c == BOM)
 }
 
-/// As [`trim`], also without enclosing quotes, which `cmd` and Docker's env files leave in a variable.
+/// Same as [`trim`], also without enclosing quotes, which `cmd` and Docker's env files leave in a variable.
 pub fn unquote(text: &str) -> &str {
     let text = trim(text);
     ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).map_or(text, trim)
 }
 
-/// A number of bytes. As in `dd`, `k` and `KiB` are 1,024, and `kB` is 1,000. `None` if it is no whole number, or too large.
+/// Parses a byte size. As in `dd`, `k` and `KiB` are 1,024, and `kB` is 1,000. Returns `None` if the size is
+/// not a whole number or is too large.
 pub fn size(text: &str) -> Option<u64> {
     let text = trim(text).to_ascii_lowercase();
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
@@ -30,17 +32,20 @@ pub fn size(text: &str) -> Option<u64> {
     number.trim().parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// `text` without the line breaks and byte order marks around it. Blanks stay, since a password may have them.
+/// `text` without the line breaks and byte order marks around it. Spaces are kept, since a password may
+/// contain them.
 pub(crate) fn trim_line(text: &str) -> &str {
     text.trim_matches(['\r', '\n', BOM])
 }
 
-/// The entries of a list, separated by line breaks, semicolons or commas, including those of Chinese keyboards. Empty ones are skipped.
+/// Splits a list at line breaks, semicolons and commas, including the full-width forms on Chinese keyboards.
+/// Skips empty entries.
 pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     unquote(list).split([';', ',', '；', '，', '\r', '\n']).map(trim).filter(|entry| !entry.is_empty())
 }
 
-/// The `host:port` of `http://host:port/`, as the consoles of hosted services show a name server. Any other text is returned as it is.
+/// Extracts `host:port` from `http://host:port/`, the form in which hosted services' consoles show a name
+/// server. Returns any other text unchanged.
 #[must_use]
 pub fn without_http(address: &str) -> &str {
     match address.split_once("://") {
@@ -49,7 +54,7 @@ pub fn without_http(address: &str) -> &str {
     }
 }
 
-/// The content of a file as [`reader`] returns it.
+/// Decodes a file's contents as [`reader`] does.
 pub fn decode(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut text = Vec::with_capacity(bytes.len());
     reader(bytes)?.read_to_end(&mut text)?;
@@ -58,10 +63,11 @@ pub fn decode(bytes: &[u8]) -> io::Result<Vec<u8>> {
 
 /// Removes the byte order mark of `input`, and converts UTF-16 to UTF-8. Input without a mark is unchanged.
 ///
-/// Waits for the first bytes. UTF-32 is an error here, and invalid UTF-16 when it is read.
+/// Blocks until the first bytes arrive. UTF-32 input fails immediately; invalid UTF-16 fails when it is read.
 pub fn reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     const MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
-    // No more than necessary, so that a short line in a pipe does not wait for the next one.
+    // Read no more than necessary, so that a short line from a pipe is not held back until the next line
+    // arrives.
     let mut head = Vec::new();
     while MARKS.iter().any(|mark| mark.len() > head.len() && mark.starts_with(&head)) {
         let Some(byte) = next_byte(&mut input)? else { break };

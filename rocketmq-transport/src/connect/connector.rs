@@ -1,4 +1,4 @@
-//! The interface to the code that opens connections.
+//! The trait for opening connections.
 
 use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -12,16 +12,16 @@ use crate::{
 pub trait Connector: Send + Sync + fmt::Debug {
     /// Opens one connection to `peer`.
     ///
-    /// The future should end by [`DialOptions::deadline`] with an error that says what has happened. Later it is dropped, and its
-    /// callers only have the [`DialProgress`]. A panic fails the dial with an [`io::Error`] that holds a
-    /// [`Panicked`](crate::Panicked).
+    /// The future should connect, or fail with a descriptive error, by [`DialOptions::deadline`]. Otherwise
+    /// it is dropped, and the waiting requests can report only the [`DialProgress`]. A panic fails the dial
+    /// with an [`io::Error`] that holds a [`Panicked`](crate::Panicked).
     fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a>;
 }
 
-/// A dial in flight.
+/// The future for a connection attempt.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
 
-/// Options of one dial.
+/// The options for one connection attempt (a dial).
 ///
 /// # Examples
 ///
@@ -39,14 +39,15 @@ pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send
 pub struct DialOptions {
     /// The deadline of the whole dial: name resolution, connecting and any handshake.
     pub deadline: RequestDeadline,
-    /// The address of the last connection to the peer, if that connection ended without a response. It should be tried after the
-    /// other addresses of the peer.
+    /// The address of the previous connection to the peer, if that connection never delivered a response. Try
+    /// it after the peer's other addresses.
     pub avoid: Option<SocketAddr>,
     /// The connector can report its progress here.
     pub progress: DialProgress,
 }
 
-/// The progress of a dial. It is the cause in the error of a request whose deadline expires before the dial ends.
+/// A description of how far a dial has progressed. A request that times out while waiting for the dial
+/// reports it as the error's cause.
 #[derive(Clone, Debug, Default)]
 pub struct DialProgress(Arc<Mutex<Option<Arc<str>>>>);
 

@@ -1,4 +1,4 @@
-//! Dials to a single address.
+//! Connecting to a single socket address.
 
 use std::{
     fmt, io,
@@ -10,13 +10,14 @@ use tokio::net::TcpStream;
 
 use super::{connector::Connecting, keep_alive::KeepAlive};
 
-/// Opens connections to single addresses. Implement it for socket options, a local address, and tests.
+/// Connects to a single socket address. Implement it to set socket options, to bind a local address, or for
+/// tests.
 pub trait Dialer: Send + Sync + fmt::Debug {
     /// Opens a connection to `address`. The future is dropped if another address of the peer connects first.
     fn dial(&self, address: SocketAddr) -> Connecting<'_>;
 }
 
-/// The socket options that applications can change. `None` leaves an option as the system has it.
+/// The socket options that applications can change. `None` keeps the system default.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SocketOptions {
     pub(super) keep_alive: Option<KeepAlive>,
@@ -77,8 +78,9 @@ impl Dialer for TcpDialer {
     }
 }
 
-/// Refuses a connection to itself. The operating system may choose the local port of a dial to be the port that is dialled, if
-/// nothing listens there. Such a connection would echo requests, and prevent a restarting broker from binding its port.
+/// Rejects a TCP self-connection. The operating system may choose the local port of a dial to be the port
+/// that is dialled, if nothing listens there. Such a connection would echo requests, and prevent a restarting
+/// broker from binding its port.
 pub(super) fn refuse_self(stream: &TcpStream) -> io::Result<()> {
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens: the dial met itself"));

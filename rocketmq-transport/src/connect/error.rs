@@ -13,8 +13,8 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Why a [`TcpConnector`](crate::TcpConnector) has not opened a connection. Its [`io::Error`] holds this value, as returned by
-/// [`io::Error::get_ref`].
+/// Why a [`TcpConnector`](crate::TcpConnector) failed to connect. Retrieve it from the returned [`io::Error`]
+/// with [`io::Error::get_ref`].
 #[non_exhaustive]
 pub enum ConnectError {
     /// The name resolution failed or timed out.
@@ -31,7 +31,7 @@ pub enum ConnectError {
     },
     /// The dials to all addresses failed or timed out.
     Dial {
-        /// The addresses, in the order of the dials. Never empty.
+        /// The failure for each address, in dial order. Never empty.
         failures: Vec<DialFailure>,
         /// The duration of the name resolution. Zero if the host is an IP address.
         resolving: Duration,
@@ -43,8 +43,8 @@ pub enum ConnectError {
 pub struct DialFailure {
     /// The address.
     pub address: SocketAddr,
-    /// The error of the operating system. Its kind is [`TimedOut`](io::ErrorKind::TimedOut) if the whole dial timed out before the
-    /// address answered, or before it was tried.
+    /// The operating system's error. Its kind is [`TimedOut`](io::ErrorKind::TimedOut) if the whole dial
+    /// timed out before the address responded, or before it was tried.
     pub error: io::Error,
 }
 
@@ -61,7 +61,7 @@ impl ConnectError {
         }
     }
 
-    /// The stable identifier of the failure: `RMQ-T06`.
+    /// The stable error code: `RMQ-T06`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T06"
@@ -94,7 +94,8 @@ impl Display for ConnectError {
     }
 }
 
-/// As one line of limited length: resolvers and dialers are code of the user, and their errors can have any text.
+/// Prints one line of limited length, because errors from user-supplied resolvers and dialers can contain any
+/// text.
 impl fmt::Debug for ConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ConnectError({:?})", ErrorChain::new(self))
@@ -111,7 +112,7 @@ impl Error for ConnectError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         match self {
             Self::Resolve { source, .. } => Some(source),
-            // The text of a failed dial has the errors of all addresses already.
+            // The message already includes every address's error.
             Self::NoAddress { .. } | Self::Dial { .. } => None,
         }
     }
@@ -132,7 +133,7 @@ pub(super) fn write_addresses<'a>(
     }
 }
 
-/// Maximum addresses in the text of an error.
+/// The maximum number of addresses listed in an error message.
 const MAX_LISTED_ADDRESSES: usize = 16;
-/// Shorter name resolutions are not in the text of an error.
+/// Error messages mention name resolution only if it took at least this long.
 const MIN_SHOWN_RESOLVING: Duration = Duration::from_millis(250);

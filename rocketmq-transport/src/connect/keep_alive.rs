@@ -1,17 +1,18 @@
-//! Keep-alive probes of the operating system.
+//! TCP keep-alive.
 
 use std::{io, time::Duration};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// How the operating system checks connections on which nothing is sent, so that the end of a peer's machine is noticed.
+/// TCP keep-alive settings. The operating system probes idle connections to detect that the peer's host has
+/// gone away.
 ///
 /// Load balancers commonly drop an idle connection after 50 to 60 s (HAProxy, AWS, nginx), 4 minutes (Azure)
 /// or 350 s (AWS network load balancers).
 ///
-/// With the defaults a connection ends after two minutes without any sign of the peer's machine. On Linux, bytes that the peer's machine
-/// does not acknowledge end it after the same time (`TCP_USER_TIMEOUT`).
+/// With the defaults, a connection is closed after two minutes without a sign of life from the peer's host.
+/// On Linux, it is also closed if sent data remains unacknowledged for that long (`TCP_USER_TIMEOUT`).
 ///
 /// If the system refuses an option or its value, connections are made without it, and each connector logs one warning about it.
 ///
@@ -32,7 +33,7 @@ pub struct KeepAlive {
     pub idle: Duration,
     /// The time between two probes. Default 15 s, and at least 1 s.
     pub interval: Duration,
-    /// The number of probes without an answer after which the connection ends. Default 4.
+    /// The number of unanswered probes after which the connection is closed. Default 4.
     pub probes: u32,
 }
 
@@ -43,7 +44,8 @@ impl Default for KeepAlive {
 }
 
 impl KeepAlive {
-    /// Sets the options of `stream`. `report` gets the name and the result of each, and one that is refused does not prevent the next.
+    /// Sets the socket options on `stream` and passes each option's name and result to `report`. A rejected
+    /// option does not prevent the others from being set.
     pub(super) fn apply(self, stream: &TcpStream, report: impl Fn(&'static str, io::Result<()>)) {
         let socket = SockRef::from(stream);
         let times = TcpKeepalive::new().with_time(self.idle).with_interval(self.interval);

@@ -12,7 +12,7 @@ pub trait Resolver: Send + Sync + fmt::Debug {
     fn resolve<'a>(&'a self, peer: &'a Peer) -> Resolving<'a>;
 }
 
-/// A name resolution in flight.
+/// The future returned by [`Resolver::resolve`].
 pub type Resolving<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'a>>;
 
 /// The resolver of the operating system.

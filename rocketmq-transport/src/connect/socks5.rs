@@ -21,13 +21,15 @@ use super::{
 };
 use crate::io::{peer::Peer, stream::Stream};
 
-/// Connects to peers through SOCKS5 proxies. Which proxy is used depends on the peer.
+/// Connects through SOCKS5 proxies, choosing the proxy by peer.
 ///
-/// The rules are checked in the order in which they were added, and the first one that has the peer counts. Peers without a rule are connected to
-/// directly. The proxy resolves the names of peers, so they need not be known here.
+/// Requires the `socks5` feature.
 ///
-/// The connection to the proxy and its response are part of the dial and of its deadline. If the proxy fails, the error is an [`io::Error`]
-/// that holds a [`Socks5Error`].
+/// Rules are checked in the order in which they were added, and the first match wins. If no rule matches, the
+/// connection is direct. The proxy resolves peers' host names, so they need not resolve locally.
+///
+/// Connecting to the proxy and waiting for its response count against the dial's deadline. If the proxy
+/// fails, the error is an [`io::Error`] that holds a [`Socks5Error`].
 ///
 /// For TLS inside the tunnel, pass this connector to a `TlsConnector`.
 ///
@@ -62,18 +64,18 @@ struct Rule {
 }
 
 impl Socks5Connector {
-    /// A connector without rules. `connector` opens the connections to proxies, and direct ones.
+    /// Creates a connector with no rules. `connector` opens both proxy connections and direct connections.
     pub fn new(connector: Arc<dyn Connector>) -> Self {
         Self { rules: Vec::new(), connector }
     }
 
-    /// Adds a rule: `destinations` are connected to through `proxy`.
+    /// Adds a rule that routes connections to `destinations` through `proxy`.
     pub fn through(mut self, proxy: Socks5Proxy, destinations: Destinations) -> Self {
         self.rules.push(Rule { destinations, proxy: Some(proxy) });
         self
     }
 
-    /// Adds a rule: `destinations` are connected to directly.
+    /// Adds a rule that connects to `destinations` directly.
     pub fn directly(mut self, destinations: Destinations) -> Self {
         self.rules.push(Rule { destinations, proxy: None });
         self

@@ -26,16 +26,17 @@ use crate::{
 };
 
 /// The default connector. It connects over plain TCP with `TCP_NODELAY`, [`KeepAlive`] probes and a
-/// [limit of unsent bytes](Self::max_unsent_bytes).
+/// [limit on unsent bytes](Self::max_unsent_bytes).
 ///
-/// A host that is not an IP address is resolved first. Several addresses are dialled as in RFC 8305 (Happy Eyeballs): IPv6 and IPv4
-/// alternate, each dial starts 250 ms after the previous one or when a dial fails, and the first connection wins. The next dial to
-/// the same host starts with that address. At most 128 addresses of a host are dialled, and the address is remembered for 1,024
-/// hosts.
+/// A host that is not an IP address is resolved first. Several addresses are dialled as in RFC 8305 (Happy
+/// Eyeballs): IPv6 and IPv4 alternate, each dial starts 250 ms after the previous one or when a dial fails,
+/// and the first connection wins. The next dial to the same host starts with that address. At most 128
+/// addresses of a host are dialled, and the winning address is remembered for up to 1,024 hosts.
 ///
-/// The error is an [`io::Error`] that holds a [`ConnectError`] with the error of each address, also after a timeout. Its kind is
-/// [`TimedOut`](io::ErrorKind::TimedOut) if any address did not answer, and otherwise that of the last address. Dropping the dial
-/// closes its sockets. A name resolution by the operating system continues on its own thread, and its result is ignored.
+/// The error is an [`io::Error`] that holds a [`ConnectError`] with each address's error, even after a
+/// timeout. Its kind is [`TimedOut`](io::ErrorKind::TimedOut) if any address did not respond; otherwise it is
+/// the kind of the last address's error. Dropping the dial closes its sockets. A name resolution by the
+/// operating system continues on its own thread, and its result is ignored.
 ///
 /// # Examples
 ///
@@ -62,41 +63,43 @@ use crate::{
 pub struct TcpConnector {
     resolver: Arc<dyn Resolver>,
     dialer: Arc<dyn Dialer>,
-    /// The options of the default dialer, so that a change of one keeps the others.
+    /// The default dialer's options, stored so that setting one preserves the others.
     options: SocketOptions,
     preferred: Arc<PreferredAddresses>,
 }
 
 impl TcpConnector {
-    /// A connector with the resolver of the operating system.
+    /// Creates a connector that uses the operating system's resolver.
     #[must_use]
     pub fn new() -> Self {
         Self::with_resolver(Arc::new(SystemResolver))
     }
 
-    /// A connector with `resolver` for hosts that are not IP addresses.
+    /// Creates a connector that resolves host names with `resolver`.
     #[must_use]
     pub fn with_resolver(resolver: Arc<dyn Resolver>) -> Self {
         let options = SocketOptions::default();
         Self { resolver, dialer: Arc::new(TcpDialer::new(options)), options, preferred: Arc::default() }
     }
 
-    /// Sets the keep-alive probes of connections; `None` turns them off. This replaces the [`dialer`](Self::dialer).
+    /// Configures TCP keep-alive; `None` disables it. This replaces any custom [`dialer`](Self::dialer).
     #[must_use]
     pub fn keep_alive(self, keep_alive: Option<KeepAlive>) -> Self {
         let options = SocketOptions { keep_alive, ..self.options };
         self.with_options(options)
     }
 
-    /// Sets how many bytes may wait unsent in a socket (`TCP_NOTSENT_LOWAT`). Default 16 KiB. `None` and 0 leave it to the system,
-    /// which accepts megabytes. This replaces the [`dialer`](Self::dialer).
+    /// Sets how many bytes may wait unsent in a socket (`TCP_NOTSENT_LOWAT`). Default 16 KiB. `None` and 0
+    /// leave it to the system, which buffers megabytes. This replaces any custom [`dialer`](Self::dialer).
     ///
-    /// On a full link, further requests wait in the transport. One that expires there is withdrawn and
-    /// [certainly not sent](crate::Certainty::NotSent), while one in the socket still reaches the peer. Bytes that are on their way do
-    /// not count, and the system may exceed the limit by one segment of up to 64 KiB.
+    /// When the link is saturated, further requests queue in the transport rather than in the socket. A
+    /// request that times out in the transport is withdrawn and
+    /// [certainly not sent](crate::Certainty::NotSent), whereas a request in the socket buffer still reaches
+    /// the peer. Bytes already in transit do not count, and the system may exceed the limit by one segment of
+    /// up to 64 KiB.
     ///
-    /// It has an effect on Linux and Android only. If the system refuses the option, connections are made without it, and the
-    /// connector logs one warning.
+    /// The option takes effect only on Linux and Android. If the system refuses the option, connections are
+    /// made without it, and the connector logs one warning.
     ///
     /// Requests in the buffers of a proxy or sidecar cannot be withdrawn either.
     ///
@@ -148,7 +151,7 @@ impl TcpConnector {
         }
         match connected {
             Some((address, mut stream)) => {
-                // The stream of another dialer may not have its address.
+                // A custom dialer's stream may not know its remote address.
                 stream.remote.get_or_insert(address);
                 Ok(stream)
             }

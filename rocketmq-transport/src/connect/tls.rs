@@ -31,14 +31,17 @@ use crate::{
 
 /// Opens connections with another connector and encrypts them with TLS 1.2 or 1.3.
 ///
-/// The certificate of the peer is verified as [`TlsConfig`] says. There is no fall-back to plain text. Sessions are resumed, without early
-/// data, so that later connections to a peer need no new exchange of certificates.
+/// Requires the `tls` feature.
 ///
-/// The handshake is part of the dial and of its deadline. Its error is an [`io::Error`] that holds a [`TlsError`].
+/// The peer's certificate is verified according to the [`TlsConfig`]. There is no fallback to plaintext.
+/// Sessions are resumed, without early data, so later connections to a peer skip the certificate exchange.
 ///
-/// With TLS 1.3, a server checks the client's certificate after the handshake. The dial waits a round trip
-/// and 200 ms for the result. A later refusal ends the connection, and a request that has left by then has an
-/// unknown outcome.
+/// The handshake counts against the dial's deadline. If it fails, the error is an [`io::Error`] that wraps a
+/// [`TlsError`].
+///
+/// With TLS 1.3, a server checks the client's certificate after the handshake. The dial waits up to one round
+/// trip plus 200 ms for the result. A later rejection closes the connection, and any request sent by then has
+/// an unknown outcome.
 ///
 /// # Examples
 ///
@@ -61,11 +64,12 @@ pub struct TlsConnector {
 }
 
 impl TlsConnector {
-    /// Reads the files of `config`. `connector` opens the connections.
+    /// Creates a TLS connector on top of `connector`, and loads the files named in `config`.
     ///
     /// # Errors
     ///
-    /// The first file that cannot be used, or an invalid server name.
+    /// Fails if a file cannot be used or the server name is invalid. The error describes the first problem
+    /// found.
     pub fn new(config: TlsConfig, connector: Arc<dyn Connector>) -> Result<Self, TlsConfigError> {
         let server_name = config.checked_server_name()?;
         Ok(Self { files: Arc::new(TlsFiles::load(config)?), server_name, connector })

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// An absolute monotonic instant, and the budget that it was created from.
+/// A request's deadline: a monotonic instant, together with the timeout (the budget) from which it was
+/// computed.
 ///
 /// It is created once, where a request enters the library, and passed by value through every stage. It can be [capped](Self::capped), but
 /// never extended. A budget of [`Duration::MAX`], or one beyond the range of the clock, means never; a budget of zero means already expired.
@@ -27,38 +28,41 @@ pub struct RequestDeadline {
     budget: Duration,
 }
 
-/// When a call ends that has no response.
+/// When a call stops waiting for its response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExpiryPolicy {
-    /// At its deadline.
+    /// The call times out at its deadline.
     #[default]
     AtDeadline,
-    /// When its response is no longer on its way. It is for background work, where a repeat would only add to the load.
+    /// The call times out only once its response can no longer be in transit. Use this for background work,
+    /// where a retry would only add load.
     ///
-    /// Only the [budget](RequestDeadline::budget) of the deadline counts, anew for each call. The request has to start within it, and
-    /// the peer has it once more from the last byte of the request on. After that, the call waits while its connection delivers responses:
+    /// Only the deadline's [budget](RequestDeadline::budget) matters, and it restarts for each call. The
+    /// request must start within the budget, and the peer then gets the full budget again, counted from the
+    /// request's last byte. After that, the call keeps waiting while its connection delivers responses. How
+    /// long depends on the newest request to which the peer has responded:
     ///
-    /// | the latest request that the peer has answered was made | the call ends |
-    /// |---|---|
-    /// | before this one | when nothing of a response has arrived for the budget, less [`suspend`](crate::CallOptions::suspend) |
-    /// | within the budget | when nothing has for [`min_silence`](crate::TransportConfig::min_silence) |
-    /// | after the budget | within a tenth of the budget |
+    /// - If that request is older than this call, the call times out when no response data has arrived for
+    ///   the budget minus [`suspend`](crate::CallOptions::suspend).
+    /// - If it was made during this call's budget, the call times out when no response data has arrived for
+    ///   [`min_silence`](crate::TransportConfig::min_silence).
+    /// - If it was made after this call's budget ran out, the call times out within a tenth of the budget.
     ///
-    /// It then fails with [`DeadlineExpired`](crate::TransportErrorKind::DeadlineExpired). A request that the peer may hold has up to twice
-    /// the budget if responses have filled the link meanwhile, since the peer may have read it late. A request that is being
-    /// written ends once that write has stalled for twice the budget.
+    /// The error kind is [`DeadlineExpired`](crate::TransportErrorKind::DeadlineExpired). A long poll gets up
+    /// to twice the budget if responses have saturated the link in the meantime, because the peer may have
+    /// read it late. A partly written request times out once the write has stalled for twice the budget.
     OnSilence,
 }
 
 impl RequestDeadline {
-    /// The instant `budget` from now.
+    /// Creates a deadline `budget` from now.
     #[must_use]
     pub fn after(budget: Duration) -> Self {
         Self::from(Instant::now(), budget)
     }
 
-    /// A deadline at `instant`, which is an `Instant` of tokio or of the standard library.
+    /// Creates a deadline at `instant`, which can be a tokio or standard library `Instant`.
     ///
     /// Its [budget](Self::budget) is the time that is left now. An instant in the past gives a deadline that
     /// has expired.
@@ -69,7 +73,7 @@ impl RequestDeadline {
         Self { at: Some(at), budget: at.saturating_duration_since(Instant::now()) }
     }
 
-    /// The instant `budget` after `start`, for callers that have just read the clock.
+    /// Creates a deadline `budget` after `start`, for callers that have just read the clock.
     #[must_use]
     #[inline]
     pub fn from(start: Instant, budget: Duration) -> Self {
@@ -77,13 +81,13 @@ impl RequestDeadline {
         Self { at, budget }
     }
 
-    /// A deadline that never comes.
+    /// Creates a deadline that never expires.
     #[must_use]
     pub const fn never() -> Self {
         Self { at: None, budget: Duration::MAX }
     }
 
-    /// The instant; `None` means never.
+    /// When the deadline expires, or `None` if it never does.
     #[must_use]
     #[inline]
     pub const fn at(&self) -> Option<Instant> {

@@ -1,4 +1,4 @@
-//! Why requests fail, and why connections end.
+//! Why requests fail and why connections close.
 
 use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
@@ -16,14 +16,16 @@ use crate::{
 
 /// Why a request failed.
 ///
-/// `Debug` prints the text of the causes instead of their own `Debug`, since some are foreign types.
+/// `Debug` prints the causes with `Display`, because some are third-party types.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransportErrorKind {
     /// The deadline passed.
     #[error("deadline expired")]
     DeadlineExpired,
-    /// The start-by instant, or the limit for a dial, passed before a byte of the frame had left.
+    /// [`start_by`](crate::CallOptions::start_by) or [`connect_within`](crate::CallOptions::connect_within)
+    /// expired, or the request was [withdrawn](crate::PendingResponse::withdraw), before any byte was
+    /// written.
     #[error("not started in time")]
     NotStarted,
     /// An admission limit was reached; nothing was sent.
@@ -32,16 +34,17 @@ pub enum TransportErrorKind {
     /// The request alone exceeds an admission limit. It can never be sent with these settings.
     #[error("larger than the whole limit: {0}")]
     TooLarge(Refusal),
-    /// The request cannot be written as a frame.
+    /// The request cannot be encoded as a frame.
     #[error("request cannot be encoded")]
     InvalidRequest(#[source] EncodeError),
-    /// The dial failed.
+    /// Connecting to the peer failed.
     #[error("connection failed")]
     ConnectFailed(#[source] Arc<io::Error>),
-    /// An earlier dial failed, or an earlier connection ended before its first response, and the pause after that has not ended.
+    /// The transport is waiting before it reconnects, because an earlier dial failed or an earlier connection
+    /// closed before its first response.
     #[error("backing off for another {} ms after a failure", remaining.as_millis())]
     BackingOff {
-        /// The rest of the pause.
+        /// The remaining backoff.
         remaining: Duration,
         /// The earlier failure.
         source: Arc<io::Error>,
@@ -49,7 +52,7 @@ pub enum TransportErrorKind {
     /// The signer failed.
     #[error("signing failed")]
     SigningFailed(#[source] Arc<dyn Error + Send + Sync>),
-    /// The connection ended before the response.
+    /// The connection closed before the response arrived.
     #[error("connection lost")]
     ConnectionLost(#[source] CloseCause),
     /// The transport was closed by its owner.
@@ -58,16 +61,16 @@ pub enum TransportErrorKind {
 }
 
 impl TransportErrorKind {
-    /// Every identifier that [`code_id`](Self::code_id) returns, explained in `docs/errors.md`.
+    /// Every error code that [`code_id`](Self::code_id) returns, explained in `docs/errors.md`.
     pub const CODE_IDS: [&'static str; 10] = [
         "RMQ-T01", "RMQ-T02", "RMQ-T03", "RMQ-T04", "RMQ-T05", "RMQ-T06", "RMQ-T07", "RMQ-T08", "RMQ-T09",
         "RMQ-T10",
     ];
 
-    /// The stable identifier of the kind.
+    /// The stable error code, which `docs/errors.md` explains.
     #[must_use]
     pub const fn code_id(&self) -> &'static str {
-        // Taken from the list, so that every identifier is listed.
+        // Indexing the list ensures that every code appears in it.
         Self::CODE_IDS[match self {
             Self::DeadlineExpired => 0,
             Self::NotStarted => 1,
@@ -82,14 +85,14 @@ impl TransportErrorKind {
         }]
     }
 
-    /// Whether the peer cannot be connected to until a certificate or a setting is changed, because the TLS handshake fails in the same way each
-    /// time. A repetition at the same peer is then useless.
+    /// Whether the TLS handshake will keep failing until a certificate or setting changes. If so, retrying
+    /// the same peer is pointless.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         self.tls_error().map(TlsError::kind).is_some_and(TlsErrorKind::is_permanent)
     }
 
-    /// Why the TLS handshake has failed, if that is the cause.
+    /// The TLS handshake error that caused this failure, if any.
     #[must_use]
     pub fn tls_error(&self) -> Option<&TlsError> {
         match self {
@@ -98,8 +101,8 @@ impl TransportErrorKind {
         }
     }
 
-    /// Whether the peer has turned out to be a server of HTTP/2, such as one of gRPC: on the connection of this request, or on the one
-    /// whose end has caused the back-off.
+    /// Whether the peer turned out to be an HTTP/2 server, such as a gRPC endpoint. This is detected on the
+    /// request's own connection, or on the connection whose failure caused the backoff.
     #[must_use]
     pub fn is_http2_peer(&self) -> bool {
         let cause = match self {
@@ -145,14 +148,14 @@ impl fmt::Debug for TransportErrorKind {
     }
 }
 
-/// Why a connection ended.
+/// Why a connection closed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloseCause {
-    /// The peer ended the stream.
+    /// The peer closed the stream.
     #[error("the peer closed the connection")]
     EndOfStream,
-    /// The peer ended a connection in plain text before it had sent anything, as a server does that requires TLS.
+    /// The peer closed a plaintext connection without sending anything, as a server that requires TLS does.
     #[error("the peer closed the connection before it had sent anything, its port may require TLS")]
     NeverResponded,
     /// Reading or writing failed.
@@ -179,16 +182,16 @@ pub enum CloseCause {
         /// The setting that was exceeded.
         limit: Duration,
     },
-    /// A task of the connection panicked.
+    /// One of the connection's tasks panicked.
     #[error("a task of the connection panicked")]
     Panicked,
-    /// The runtime ended a task of the connection.
+    /// The runtime aborted one of the connection's tasks.
     #[error("a task of the connection was aborted")]
     Aborted,
-    /// It was retired, and then either finished its requests or reached `max_drain`.
+    /// The connection was retired, and then either finished its requests or reached `max_drain`.
     #[error("the connection was retired ({0})")]
     Retired(RetireReason),
-    /// Its owner closed it.
+    /// The transport or server that owns the connection closed it.
     #[error("closed by its owner")]
     Closed,
 }
@@ -207,7 +210,7 @@ impl CloseCause {
         }
     }
 
-    /// The stable identifier of the failure: `RMQ-T09`.
+    /// The stable error code: `RMQ-T09`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T09"
@@ -220,35 +223,36 @@ impl fmt::Debug for CloseCause {
     }
 }
 
-/// Why a connection was retired: it accepts no more requests.
+/// Why a connection was retired. A retired connection accepts no new requests and finishes those in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum RetireReason {
-    /// A response was due, or a request expired in a stalled write, and nothing was received for `min_silence`.
+    /// Nothing was received for `min_silence` while a response was overdue, or after a request timed out
+    /// behind a stalled write.
     #[error("silent")]
     Silence,
     /// A response timed out, under [`RetirePolicy::OnTimeout`](crate::RetirePolicy::OnTimeout).
     #[error("response timeout")]
     Timeout,
-    /// Its opaques were used up.
+    /// The connection ran out of opaques.
     #[error("opaques used up")]
     Opaques,
-    /// It was unused for `max_idle`.
+    /// The connection was idle for `max_idle`.
     #[error("idle")]
     Idle,
     /// The peer has responded that it is going away.
     #[error("the peer is going away")]
     GoingAway,
-    /// The runtime of its tasks is not driven, while a caller in another one needs a connection.
+    /// The connection's runtime is not being driven, and a caller in another runtime needs a connection.
     #[error("its runtime stands still")]
     Standstill,
-    /// Its socket failed or its owner closed it.
+    /// The socket failed, or the transport closed the connection.
     #[error("closed")]
     Closed,
 }
 
 impl RetireReason {
-    /// The stable identifier of the failure: `RMQ-T09`.
+    /// The stable error code: `RMQ-T09`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T09"

@@ -2,9 +2,11 @@
 
 use std::fmt;
 
-/// One physical connection: the owner half of the key of a pending request. Its number is never reused within a transport.
+/// Identifies one physical connection, also called a generation. Its number is never reused within a
+/// transport.
 ///
-/// A response completes only requests of its own generation, whatever their opaque.
+/// Pending requests are keyed by owner and opaque, so a response can complete only a request that was sent on
+/// the same connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PendingRequestOwner {
     number: u64,

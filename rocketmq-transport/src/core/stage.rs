@@ -1,25 +1,26 @@
-//! Stages, the time spent in them, and what follows for the peer.
+//! Request stages, their timings, and whether the peer may have received a failed request.
 
 use std::{fmt, mem, time::Duration};
 
 use tokio::time::Instant;
 
-/// How far a request has got.
+/// How far a request has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
     /// Finding the peer. In a client this includes checking and encoding the message.
     Route,
-    /// Admission by count and bytes. The header is encoded for that, since its length counts.
+    /// Acquiring capacity under the request and byte limits. This includes encoding the header, whose length
+    /// is charged.
     Admission,
     /// Waiting for a live connection.
     Connect,
     /// Waiting for the signer.
     Signing,
-    /// Queued: no byte of the frame has left.
+    /// Queued for writing. No byte of the frame has been written.
     BeforeWrite,
-    /// The socket has accepted some bytes of the frame, not all.
+    /// The socket has accepted part of the frame.
     Writing,
-    /// The socket has accepted all bytes; the response is missing.
+    /// The socket has accepted the whole frame, and the response has not arrived yet.
     AwaitingResponse,
 }
 
@@ -56,7 +57,8 @@ impl fmt::Display for Stage {
     }
 }
 
-/// What may be assumed of the peer after a failure. It is never wrong: in doubt it is [`Unknown`].
+/// Whether the peer may have acted on a failed request. Use it to decide whether a retry can cause a
+/// duplicate. The value is conservative: in case of doubt it is [`Unknown`].
 ///
 /// [`Unknown`]: Self::Unknown
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -87,12 +89,12 @@ impl fmt::Display for Certainty {
     }
 }
 
-/// Whether the peer can have received the whole frame of a request that ended while it was written.
+/// Whether the peer may have received the whole frame of a request that failed while being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameDelivery {
-    /// It cannot: the writer has stopped for good before the end of the frame, on a stream whose write count is exact.
+    /// The writer stopped permanently before the end of the frame, on a stream whose write count is exact.
     Incomplete,
-    /// It can.
+    /// The peer may have received the whole frame.
     Possible,
 }
 
@@ -107,18 +109,20 @@ pub(crate) const fn certainty(stage: Stage, delivery: FrameDelivery) -> Certaint
 
 /// The time that a request spent in each stage, and in pauses between attempts.
 ///
-/// The durations add up to the time from the start of the clock to its last mark. A clock is a value: a call takes the clock so far and
-/// continues it.
+/// The durations add up to the time between the clock's start and its last update (its mark). A clock is
+/// passed by value: a call can take an existing clock and continue it.
 ///
-/// Code of the caller counts where it runs: a signer in [`Stage::Signing`], and a [`Header`](crate::Header) in [`Stage::Admission`]. The clock
-/// is not read after the encoding of an unsigned header under 16 KiB, which takes microseconds. This time counts in the next stage that is
-/// measured, which is [`Stage::BeforeWrite`] on an open connection. So does that of a header which is encoded again, with its signature or
-/// after a wait for admission.
+/// User code counts towards the stage in which it runs: a signer towards [`Stage::Signing`], and a
+/// [`Header`](crate::Header) towards [`Stage::Admission`]. As an exception, the time is not read after
+/// encoding an unsigned header under 16 KiB, which takes microseconds. That encoding counts towards the next
+/// measured stage, which is [`Stage::BeforeWrite`] on an open connection. The same applies when a header is
+/// encoded again, after signing or after waiting for admission.
 ///
-/// `Display` lists the stages that took a millisecond or more, as in `Connect 12 ms, AwaitingResponse 2988 ms`. `Debug` has all that took time.
+/// `Display` lists the stages that took a millisecond or more, as in
+/// `Connect 12 ms, AwaitingResponse 2988 ms`. `Debug` lists every stage that took any time.
 #[derive(Clone, Copy)]
 pub struct StageClock {
-    /// Nanoseconds by stage, the pause last.
+    /// Nanoseconds per stage. The last slot holds the pauses.
     spent: [u64; PAUSE + 1],
     /// Bit `n` is set if slot `n` was entered.
     entered: u8,
@@ -209,7 +213,8 @@ impl StageClock {
         self.since
     }
 
-    /// The text for the end of an error's text: that of `Display` in brackets, after a blank. Empty if no stage took a millisecond.
+    /// Formats the clock as a suffix for an error message: a space, then the `Display` output in brackets.
+    /// The suffix is empty if every stage took less than a millisecond.
     #[doc(hidden)]
     #[must_use]
     pub fn in_brackets(&self) -> impl fmt::Display {

@@ -1,4 +1,4 @@
-//! Excerpts of foreign text for errors and logs.
+//! Sanitised excerpts of untrusted text, for errors and logs.
 
 use std::{
     borrow::Cow,
@@ -10,9 +10,9 @@ use std::{
 
 /// Text from a caller or a peer, made safe for errors, logs and `Debug`: on one line, and limited in length.
 ///
-/// Characters that end a line, are invisible or change the direction of text are escaped, such as `\n` and `\u{202e}`. All
-/// others are unchanged, backslashes included. Text that is over the limit, with its escapes, is cut there and ends with `…`.
-/// An excerpt of an excerpt is the same text. `Debug` adds quotation marks.
+/// Characters that end a line, are invisible or change the direction of text are escaped, such as `\n` and
+/// `\u{202e}`. All others are unchanged, backslashes included. Text that exceeds the limit after escaping is
+/// truncated and ends with `…`. Taking an excerpt twice changes nothing. `Debug` adds quotation marks.
 ///
 /// # Examples
 ///
@@ -30,13 +30,13 @@ pub struct Excerpt<T> {
 }
 
 impl<T: Display> Excerpt<T> {
-    /// An excerpt of a name: at most 128 characters, which is more than a topic, a group or a client id may have.
+    /// Creates an excerpt of a name, such as a topic, a group or a client id. The limit is 128 characters.
     pub const fn name(value: T) -> Self {
         Self { value, max_chars: 128 }
     }
 
-    /// An excerpt of a text for people, such as the remark of a broker or the text of an error: at most 500
-    /// characters.
+    /// Creates an excerpt of human-readable text, such as a broker's remark or an error message. The limit is
+    /// 500 characters.
     pub const fn text(value: T) -> Self {
         Self { value, max_chars: 500 }
     }
@@ -52,7 +52,7 @@ impl<T: Display> Excerpt<T> {
         Self { value, max_chars: 64 }
     }
 
-    /// An excerpt of the message of a log line, which may list several peers: at most 8,000 characters.
+    /// Creates an excerpt of a log message, which may list several peers. The limit is 8,000 characters.
     #[must_use]
     pub const fn message(value: T) -> Self {
         Self { value, max_chars: 8_000 }
@@ -95,8 +95,10 @@ impl<T: Display> fmt::Debug for Excerpt<T> {
     }
 }
 
-/// An error and its causes on one line, separated by colons: for logs, and for lists of errors, which have no chain of
-/// sources. Each is an [`Excerpt`] of at most 2,000 characters, because it may list the failures of several addresses.
+/// Formats an error and its causes on one line, separated by colons.
+///
+/// Use it for logs and for lists of errors, which cannot carry a source chain. Each message is an [`Excerpt`]
+/// of up to 2,000 characters, enough to list the failures of several addresses.
 ///
 /// A cause is omitted if the text before it already ends with it: some errors include the text of their source.
 ///
@@ -116,7 +118,7 @@ pub struct ErrorChain<'a> {
 }
 
 impl<'a> ErrorChain<'a> {
-    /// The text of `error`, followed by those of its sources.
+    /// Formats `error` followed by its sources.
     #[must_use]
     pub fn new<E: Error>(error: &'a E) -> Self {
         Self { head: error, causes: error.source() }
@@ -187,7 +189,7 @@ impl fmt::Write for EscapingWriter<'_, '_> {
 
 /// The maximum number of causes that are shown.
 const MAX_CAUSES: usize = 8;
-/// The maximum number of names that are shown. Requests of the protocol have no more fields.
+/// The maximum number of field names shown. No request in the protocol has more fields.
 const MAX_NAMES: usize = 32;
 
 /// Whether `character` ends a line, is invisible, or changes the direction of text.

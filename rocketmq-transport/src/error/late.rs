@@ -1,4 +1,4 @@
-//! The response that arrives after its request has ended.
+//! Responses that arrive after their request has timed out or been cancelled.
 
 use std::{fmt, pin::pin, sync::Arc};
 
@@ -9,16 +9,17 @@ use crate::{
     core::request::{LateResponse, RequestRecord},
 };
 
-/// A handle to the response of a request that ended without it, from
+/// A handle for receiving a response after its request has timed out or been abandoned. Returned by
 /// [`TransportError::late_answer`](crate::TransportError::late_answer).
 ///
-/// The response can arrive while the connection is open and remembers the request: for `late_window`, or for `max_drain` after the
-/// connection was retired, and until `max_tombstones` later requests were abandoned. The handle keeps the response alive, but not the
+/// The response can arrive as long as the connection is open and remembers the request. That lasts until
+/// `late_window` has passed, the connection has been retired for `max_drain`, or `max_tombstones` later
+/// requests have been abandoned, whichever comes first. The handle keeps the response alive, but not the
 /// connection.
 #[derive(Clone)]
 pub struct LateAnswer {
     record: Arc<RequestRecord>,
-    /// Notified of every late response of the connection, and of its end.
+    /// Notified of every late response on the connection, and when the connection closes.
     changed: Arc<Notify>,
 }
 
@@ -27,7 +28,8 @@ impl LateAnswer {
         Self { record, changed }
     }
 
-    /// Waits for the response; `None` once it can no longer arrive. There is no limit besides those above.
+    /// Waits for the response, or returns `None` once it can no longer arrive. The wait is bounded only by
+    /// the limits described for [`LateAnswer`].
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,4 @@
-//! Why a TLS handshake has failed.
+//! TLS handshake errors.
 
 use std::{
     fmt::{self, Display},
@@ -10,17 +10,18 @@ use std::{
 
 use super::excerpt::Excerpt;
 
-/// Why a TLS handshake has failed. The [`io::Error`] of a dial can hold this value, as returned by [`io::Error::get_ref`].
+/// A failed TLS handshake. Retrieve it from a dial's [`io::Error`] with [`io::Error::get_ref`].
 ///
-/// A [`Connector`](crate::Connector) with a TLS of its own can return it as well. Requests then treat its failures in the same way: if a failure
-/// is [permanent](TlsErrorKind::is_permanent), the next dial is later, and the broker is not tried again by the same send.
+/// A [`Connector`](crate::Connector) with its own TLS implementation can return this error to get the same
+/// handling: after a [permanent](TlsErrorKind::is_permanent) failure, the reconnect backoff is longer, and a
+/// send does not retry the same broker.
 #[derive(Debug, thiserror::Error)]
 #[error("the TLS handshake{} failed: {kind} ({detail})", With(*remote))]
 pub struct TlsError {
     kind: TlsErrorKind,
     remote: Option<SocketAddr>,
     detail: String,
-    /// The files whose change may end the failure.
+    /// The certificate and key files. Changing one may fix the failure.
     files: FileStamps,
 }
 
@@ -28,31 +29,31 @@ pub struct TlsError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsErrorKind {
-    /// No trusted root certificate has issued the certificate of the peer.
+    /// The peer's certificate does not chain to a trusted root.
     #[error("the issuer of the peer's certificate is not trusted")]
     UnknownIssuer,
-    /// The certificate of the peer is for other names.
+    /// The peer's certificate is not valid for the expected name.
     #[error("the peer's certificate is for another name")]
     WrongName,
-    /// The certificate of the peer has expired, or is not valid yet.
+    /// The peer's certificate has expired or is not yet valid.
     #[error("the peer's certificate is not valid at this time")]
     Expired,
-    /// The certificate of the peer is invalid for another reason.
+    /// The peer's certificate is invalid for another reason.
     #[error("the peer's certificate is invalid")]
     InvalidCertificate,
-    /// The peer requires a certificate of this client, or does not accept the one it has got.
+    /// The peer requires a client certificate, or rejected the one presented.
     #[error("the peer refused the certificate of this client, or requires one")]
     ClientCertificate,
     /// The peer refused the handshake for another reason.
     #[error("the peer refused it")]
     Refused,
-    /// The peer responded with something else than TLS.
+    /// The peer's response is not TLS.
     #[error("the peer does not use TLS on this port")]
     NotTls,
-    /// The peer closed the connection, as servers do that do not accept TLS.
+    /// The peer closed the connection, which is typical of a server that does not accept TLS.
     #[error("the peer closed the connection, it may not accept TLS")]
     Closed,
-    /// The peer has not responded in time.
+    /// The peer did not respond in time.
     #[error("the peer did not respond in time")]
     TimedOut,
     /// The connection or the TLS library failed.
@@ -61,7 +62,7 @@ pub enum TlsErrorKind {
 }
 
 impl TlsErrorKind {
-    /// Whether another handshake fails in the same way until a certificate or a setting is changed.
+    /// Whether handshakes will keep failing this way until a certificate or setting changes.
     #[must_use]
     pub const fn is_permanent(self) -> bool {
         match self {
@@ -72,12 +73,12 @@ impl TlsErrorKind {
             | Self::ClientCertificate
             | Self::Refused
             | Self::NotTls => true,
-            // A proxy does the same while its server is restarted.
+            // A proxy also closes connections while the server behind it restarts.
             Self::Closed | Self::TimedOut | Self::Failed => false,
         }
     }
 
-    /// The stable identifier of the failure: `RMQ-T06`.
+    /// The stable error code: `RMQ-T06`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T06"
@@ -85,7 +86,8 @@ impl TlsErrorKind {
 }
 
 impl TlsError {
-    /// A failed handshake with the server at `remote`. At most 2,000 characters of `detail` are kept, as an [`Excerpt`].
+    /// Creates the error for a failed handshake with the server at `remote`. At most 2,000 characters of
+    /// `detail` are kept, as an [`Excerpt`].
     #[must_use]
     pub fn new(kind: TlsErrorKind, remote: Option<SocketAddr>, detail: impl Display) -> Self {
         Self { kind, remote, detail: Excerpt::cause(&detail).to_string(), files: FileStamps::default() }
@@ -109,7 +111,7 @@ impl TlsError {
         Self { files, ..self }
     }
 
-    /// Whether the handshake would use other files now. Reads the attributes of a few files.
+    /// Whether the certificate or key files have changed since the handshake. Reads their metadata.
     pub(crate) fn is_outdated(&self) -> bool {
         self.files.have_changed()
     }
@@ -119,7 +121,7 @@ impl TlsError {
         error.get_ref()?.downcast_ref()
     }
 
-    /// The stable identifier of the failure: `RMQ-T06`.
+    /// The stable error code: `RMQ-T06`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T06"
@@ -147,7 +149,7 @@ impl Display for With {
     }
 }
 
-/// The times of the last change and the lengths of some files. `None` for a file that cannot be found.
+/// The modification time and length of each file, or `None` for a file that cannot be found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileStamps(Vec<(PathBuf, Option<(SystemTime, u64)>)>);
 

@@ -1,10 +1,12 @@
-//! The faults that a server can have.
+//! The faults that a server can inject.
 
 use std::{borrow::Cow, time::Duration};
 
 use crate::codec::command::Code;
 
 /// One fault, with the requests or connections that it applies to.
+///
+/// Requires the `fault-script` feature.
 ///
 /// # Examples
 ///
@@ -26,7 +28,10 @@ pub struct Fault {
     pub(super) times: u64,
 }
 
-/// Selects requests by a number in their header. The protocol above the transport defines it, for example for its queues.
+/// Selects requests by a numeric header field, such as a queue id. The layer above the transport defines the
+/// selectors.
+///
+/// Requires the `fault-script` feature.
 ///
 /// # Examples
 ///
@@ -42,80 +47,89 @@ pub struct Fault {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FieldSelector {
-    /// The name in the text form of faults.
+    /// The selector's name in a fault's text form.
     pub name: &'static str,
-    /// The names of the header field. Operations may differ in them.
+    /// The header field's names, which may differ between operations.
     pub fields: &'static [&'static str],
 }
 
-/// A fault of a request.
+/// A fault injected into a request.
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestFault {
-    /// It is handled at once and answered after this delay. Until then it counts as in flight.
+    /// Handle the request immediately, but delay the response. The request counts as in flight until then.
     Delay(Duration),
-    /// It is handled and never answered.
+    /// Handle the request, but never respond.
     Never,
-    /// It is neither handled nor answered.
+    /// Neither handle the request nor respond.
     Ignore,
-    /// It is handled and answered twice.
+    /// Handle the request and send the response twice.
     Twice,
-    /// It is handled and answered with an opaque other than its own.
+    /// Handle the request and respond with the wrong opaque.
     Opaque(WrongOpaque),
-    /// It is not handled, and answered with this response.
+    /// Send this response without handling the request.
     Answer {
         /// The response code.
         code: Code,
         /// The remark; empty for none.
         remark: Cow<'static, str>,
     },
-    /// It is handled and answered with bytes that are not a frame: 0xFF, repeated.
+    /// Handle the request and respond with a run of 0xFF bytes, which is not a valid frame.
     Garbage {
         /// The number of bytes.
         bytes: usize,
     },
 }
 
-/// The opaque of a response that does not have that of its request.
+/// The opaque to send instead of the request's own.
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WrongOpaque {
-    /// The opaque of the request with all bits inverted, which no client counts up to.
+    /// The request's opaque with all bits inverted, so that it normally matches no request.
     Unknown,
     /// The opaque of the latest request on another connection, or as `Unknown` if there was none. If a request in flight on this
     /// connection has the same opaque, the response completes that request.
     Foreign,
 }
 
-/// A fault of a connection. It is chosen when the connection is accepted.
+/// A fault injected into a connection, chosen when the connection is accepted.
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConnectionFault {
     /// The operating system accepts the connection, and the server reads nothing for this long.
     Slow(Duration),
-    /// The server does not listen, so the operating system refuses new connections, for as long as the script has this fault.
+    /// The server does not listen, so the operating system refuses new connections, for as long as the script
+    /// contains this fault.
     ///
     /// `skip` and `times` have no effect, since refused connections cannot be counted. Open connections continue. Without a
     /// listening socket the fault has no effect.
     Refuse,
-    /// The server reads no more after a number of bytes. The connection stays open until the server ends, even if the client has
-    /// closed it.
+    /// The server stops reading after a number of bytes. The connection stays open until the server shuts
+    /// down, even if the client has closed it.
     StopReading {
         /// The number of bytes.
         after: u64,
     },
-    /// The server ends the connection after a number of bytes.
+    /// The server closes the connection after a number of bytes.
     Cut {
         /// The direction whose bytes are counted.
         direction: Direction,
         /// The number of bytes. 0 means at once for [`Direction::In`], and in place of the first byte for [`Direction::Out`].
         after: u64,
-        /// How the connection ends.
+        /// How the connection is closed.
         how: Cut,
     },
 }
 
-/// A direction of a connection.
+/// The direction of traffic on a connection.
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the client to the server.
@@ -124,15 +138,18 @@ pub enum Direction {
     Out,
 }
 
-/// How a server ends a connection. Complete requests that were received before are handled, and nothing is answered afterwards.
+/// How a server closes a connection. Requests that were fully received are still handled, but no more
+/// responses are sent.
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cut {
-    /// The server closes its direction, and discards what the client still sends.
+    /// The server shuts down its write side and discards anything that the client still sends.
     Fin,
     /// The server resets the connection: reads and writes of the client fail, and bytes in flight are lost.
     Rst,
-    /// The server closes its direction, and still handles the requests of the client.
+    /// The server shuts down its write side but keeps handling the client's requests.
     Half,
 }
 
@@ -145,39 +162,40 @@ pub(super) enum FaultKind {
 }
 
 impl Fault {
-    /// A fault of requests with `code`.
+    /// Creates a fault that applies to requests with `code`.
     #[must_use]
     pub const fn on(code: Code, fault: RequestFault) -> Self {
         Self::with(FaultKind::Request(Some(code), fault))
     }
 
-    /// A fault of all requests.
+    /// Creates a fault that applies to all requests.
     #[must_use]
     pub const fn on_any(fault: RequestFault) -> Self {
         Self::with(FaultKind::Request(None, fault))
     }
 
-    /// A fault of connections.
+    /// Creates a fault that applies to connections.
     #[must_use]
     pub const fn on_connection(fault: ConnectionFault) -> Self {
         Self::with(FaultKind::Connection(fault))
     }
 
-    /// Limits the fault to requests whose header has `value` in the field of `selector`. No effect on faults of connections.
+    /// Restricts the fault to requests whose `selector` field equals `value`. Has no effect on connection
+    /// faults.
     #[must_use]
     pub const fn field(mut self, selector: FieldSelector, value: u64) -> Self {
         self.field = Some((selector, value));
         self
     }
 
-    /// Leaves out the first `skip` requests or connections that the fault applies to. Default 0.
+    /// Skips the first `skip` matching requests or connections. Default 0.
     #[must_use]
     pub const fn skip(mut self, skip: u64) -> Self {
         self.skip = skip;
         self
     }
 
-    /// Limits how many requests or connections have the fault. Default no limit.
+    /// Limits how many times the fault is injected. Default: no limit.
     #[must_use]
     pub const fn times(mut self, times: u64) -> Self {
         self.times = times;

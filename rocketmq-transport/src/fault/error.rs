@@ -1,8 +1,11 @@
-//! Errors of the text form of faults.
+//! Fault parsing errors.
 
 use crate::error::excerpt::Excerpt;
 
-/// Why a text is not a [`Fault`](super::Fault). The parts that it quotes are an [`Excerpt`].
+/// The error returned when a string cannot be parsed as a [`Fault`](super::Fault). Quoted input is shortened
+/// to an [`Excerpt`].
+///
+/// Requires the `fault-script` feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FaultError {
@@ -36,7 +39,7 @@ pub enum FaultError {
         /// A description of valid values.
         expected: &'static str,
     },
-    /// A fault that takes no value has one.
+    /// A value was given for a fault that takes none.
     #[error("{name} takes no value, found {:?}", Excerpt::value(value))]
     NeedlessValue {
         /// The fault.
@@ -50,7 +53,7 @@ pub enum FaultError {
     /// A selector, such as `code`, has no effect on this fault.
     #[error("{selector} does not go with {fault}")]
     Needless {
-        /// The one without an effect.
+        /// The selector.
         selector: &'static str,
         /// The fault.
         fault: &'static str,
@@ -58,7 +61,7 @@ pub enum FaultError {
 }
 
 impl FaultError {
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"

@@ -20,12 +20,12 @@ impl FromStr for Fault {
 }
 
 impl Fault {
-    /// Parses the [text form](super#), with `fields` as further selectors: `NAME=N` selects the requests with this
-    /// number. A fault has at most one of them.
+    /// Parses the [text form](super#), with `fields` as additional selectors: `NAME=N` selects the requests
+    /// whose field equals `N`. A fault can use at most one of them.
     ///
     /// # Errors
     ///
-    /// The text is not a fault.
+    /// Fails if the text does not describe a valid fault.
     pub fn parse(text: &str, fields: &[FieldSelector]) -> Result<Self, FaultError> {
         let mut selectors = Selectors::default();
         let mut rest = text;
@@ -210,7 +210,7 @@ fn invalid(name: &'static str, value: Option<&str>, expected: &'static str) -> F
     }
 }
 
-/// The part of a text that an error has.
+/// Shortens `text` for use in an error.
 fn excerpt(text: &str) -> String {
     Excerpt::value(text).into_cow().into_owned()
 }

@@ -11,10 +11,13 @@ use crate::{
     core::sync::{Mutex, MutexGuard},
 };
 
-/// The faults of one server, in order. Cheap to clone; all clones are the same script.
+/// A server's ordered list of faults. Cheap to clone; clones share the same script.
 ///
-/// A request has at most one fault, the first that applies, and later faults do not count it. So two faults with `times(1)` apply
-/// one after the other. A connection has all faults that apply; of two of the same kind, the first.
+/// Requires the `fault-script` feature.
+///
+/// Only the first matching fault is injected into a request, and later faults do not count that request. Two
+/// faults with `times(1)` therefore apply one after the other. A connection gets all matching faults; if two
+/// are of the same kind, the first wins.
 ///
 /// Requests are counted in the order of arrival, over all connections.
 #[derive(Clone, Default)]
@@ -24,7 +27,7 @@ pub struct FaultScript(Arc<Mutex<ScriptState>>);
 struct ScriptState {
     faults: Vec<CountedFault>,
     struck: u64,
-    /// The latest request, and the latest on another connection than that.
+    /// The latest request, and the latest request on any other connection.
     latest: [Option<(SocketAddr, Opaque)>; 2],
     /// Listeners to wake when the script changes.
     listeners: Vec<Waker>,
@@ -37,14 +40,15 @@ struct CountedFault {
 }
 
 impl FaultScript {
-    /// A script of `faults`. An empty one has no effect.
+    /// Creates a script from `faults`. An empty script has no effect.
     pub fn new(faults: impl IntoIterator<Item = Fault>) -> Self {
         let script = Self::default();
         script.set(faults);
         script
     }
 
-    /// Replaces the faults. The new ones count from 0. Open connections keep the faults that they have.
+    /// Replaces the faults and restarts the `skip` and `times` counts. Open connections keep their existing
+    /// faults.
     pub fn set(&self, faults: impl IntoIterator<Item = Fault>) {
         let faults = faults.into_iter().map(|fault| CountedFault { fault, candidates: 0 }).collect();
         let mut state = self.lock();
@@ -55,13 +59,13 @@ impl FaultScript {
         listeners.into_iter().for_each(Waker::wake);
     }
 
-    /// How many times a request or connection had a fault, including faults that were replaced.
+    /// How many times a fault has been injected, including faults that have since been replaced.
     #[must_use]
     pub fn struck(&self) -> u64 {
         self.lock().struck
     }
 
-    /// Applies the faults of connections to `stream`, the server's end of a new connection.
+    /// Applies the connection faults to `stream`, the server's end of a new connection.
     ///
     /// Servers do this themselves. Call it for peers that are not a [`Server`](crate::Server).
     #[must_use]
@@ -156,7 +160,7 @@ impl Fault {
 }
 
 impl CountedFault {
-    /// Counts one more candidate, and returns whether it has the fault.
+    /// Counts a matching request or connection, and returns whether to inject the fault.
     fn count(&mut self) -> bool {
         let index = self.candidates;
         self.candidates = index.saturating_add(1);

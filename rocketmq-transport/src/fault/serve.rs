@@ -12,15 +12,17 @@ use crate::{
 };
 
 impl Server {
-    /// As [`bind`](Self::bind), with the faults of `script`.
+    /// Like [`bind`](Self::bind), but injects the faults in `script`.
+    ///
+    /// Requires the `fault-script` feature.
     ///
     /// # Errors
     ///
-    /// As [`bind`](Self::bind).
+    /// Same as [`bind`](Self::bind).
     ///
     /// # Cancel safety
     ///
-    /// As [`bind`](Self::bind).
+    /// Same as [`bind`](Self::bind).
     pub async fn bind_with_faults(
         address: SocketAddr,
         handler: Arc<impl Handler>,
@@ -34,11 +36,13 @@ impl Server {
     }
 }
 
-/// As [`serve`](crate::serve), with the faults of `script`, over any stream that can be reset.
+/// Like [`serve`](crate::serve), but injects the faults in `script`. Accepts any stream that can be reset.
+///
+/// Requires the `fault-script` feature.
 ///
 /// # Cancel safety
 ///
-/// As [`serve`](crate::serve).
+/// Same as [`serve`](crate::serve).
 pub async fn serve(
     stream: impl Abort,
     remote: SocketAddr,

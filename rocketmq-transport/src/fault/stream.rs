@@ -1,4 +1,4 @@
-//! A stream with the faults of a connection.
+//! A stream that injects connection faults.
 
 use std::{
     fmt, io,
@@ -15,8 +15,10 @@ use tokio::{
 use super::definition::{ConnectionFault, Cut, Direction};
 
 /// A stream that can be reset.
+///
+/// Requires the `fault-script` feature.
 pub trait Abort: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// Resets the stream: reads and writes of the other end fail, and bytes in flight are lost.
+    /// Resets the stream: reads and writes at the other end fail, and bytes in flight are lost.
     fn abort(self);
 }
 
@@ -27,7 +29,9 @@ impl Abort for TcpStream {
     }
 }
 
-/// A server's end of a connection, with the faults of a [`FaultScript`](super::FaultScript).
+/// The server's end of a connection, which injects faults from a [`FaultScript`](super::FaultScript).
+///
+/// Requires the `fault-script` feature.
 ///
 /// After a [`Cut`], written bytes are discarded. Received bytes are read or discarded, depending on the `Cut`, up to the end of the
 /// stream.

@@ -13,8 +13,8 @@ use crate::error::excerpt::{Excerpt, needs_escape};
 /// A remote address as configured: `host:port`. The host is a name, an IPv4 address, or an IPv6 address in brackets. Cheap
 /// to clone.
 ///
-/// A scheme such as `http://` is not allowed. The text is safe to log: a host has at most 253 bytes and no invisible
-/// characters.
+/// A scheme such as `http://` is not allowed. The address is safe to log: a host is at most 253 bytes long
+/// and contains no invisible characters.
 ///
 /// # Examples
 ///
@@ -67,7 +67,7 @@ impl Hash for Peer {
     }
 }
 
-/// Uses the hash that a peer contains as its hash in a map.
+/// A map hasher that reuses a peer's precomputed hash.
 pub(crate) type PeerHash = BuildHasherDefault<PeerHasher>;
 
 #[derive(Default)]
@@ -173,7 +173,8 @@ impl fmt::Debug for Peer {
     }
 }
 
-/// A text that is not `host:port`, with an [`Excerpt`] of it and a reason that says how to correct it.
+/// The error returned when a string is not a valid `host:port`. It contains an [`Excerpt`] of the string and
+/// explains how to correct it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{:?} is not host:port: {reason}", Excerpt::name(text))]
 pub struct PeerError {
@@ -188,7 +189,7 @@ impl PeerError {
         self.reason
     }
 
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"

@@ -1,4 +1,4 @@
-//! The byte stream of a connection, and its two directions.
+//! A connection's byte stream, and its read and write halves.
 
 use std::{
     fmt, io,
@@ -22,7 +22,8 @@ pub struct Stream {
     pub(crate) write_report: WriteReport,
 }
 
-/// Whether the write count of a stream is exact. This matters if the connection ends in the middle of a frame.
+/// Whether a stream's writes report exactly how many bytes may reach the peer. This determines a request's
+/// [`Certainty`](crate::Certainty) if the connection closes in the middle of its frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteReport {
     /// Bytes that a write has not reported as accepted are never sent: plain TCP, in-memory pipes.
@@ -33,13 +34,13 @@ pub enum WriteReport {
 }
 
 impl Stream {
-    /// A stream over any I/O type, for example an in-memory pipe.
+    /// Wraps any I/O type, such as an in-memory pipe.
     pub fn new(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, write_report: WriteReport) -> Self {
         Self { io: Io::Other(Box::new(io)), remote: None, write_report }
     }
 
-    /// The two directions, each for its own task. Dropping the write half of a TCP stream closes that direction. Any other stream is
-    /// closed when both halves are dropped.
+    /// Splits the stream for the reader and writer tasks. Dropping the write half of a TCP stream closes that
+    /// direction. Any other stream is closed when both halves are dropped.
     pub(crate) fn into_halves(self) -> (ReadHalf, WriteHalf) {
         match self.io {
             Io::Tcp(stream) => {
@@ -54,7 +55,7 @@ impl Stream {
     }
 }
 
-/// For protocols other than that of RocketMQ.
+/// Lets other protocols use a stream that a connector has opened.
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -68,7 +69,7 @@ impl AsyncRead for Stream {
     }
 }
 
-/// For protocols other than that of RocketMQ.
+/// Lets other protocols use a stream that a connector has opened.
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.get_mut().io {

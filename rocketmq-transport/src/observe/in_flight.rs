@@ -10,35 +10,36 @@ use crate::{
     io::peer::Peer,
 };
 
-/// The requests in flight, each as it was when its connection was visited.
+/// A snapshot of the requests in flight. Connections are sampled one after another, so the snapshot is not
+/// atomic.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct InFlight {
-    /// The requests, by peer and connection; within a connection in no order.
+    /// The requests, grouped by peer and connection. The order within a connection is unspecified.
     pub requests: Vec<InFlightRequest>,
-    /// The number of further requests beyond the limit of the snapshot.
+    /// The number of requests left out because the snapshot reached its size limit.
     pub omitted: u64,
 }
 
-/// One request in flight, or the tombstone of one that was.
+/// A request in flight, or a tombstone: an abandoned request whose response may still arrive.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct InFlightRequest {
-    /// Where it was sent.
+    /// The destination peer.
     pub peer: Peer,
-    /// On which connection.
+    /// The connection that carried the request.
     pub generation: PendingRequestOwner,
-    /// Under which number.
+    /// The request's correlation id on its connection.
     pub opaque: Opaque,
-    /// The operation asked for.
+    /// The request code.
     pub code: Code,
-    /// Where it is; `None` for the tombstone of a request that has ended.
+    /// The current stage; `None` for a tombstone.
     pub stage: Option<Stage>,
-    /// The time since its start.
+    /// The time since the request started.
     pub age: Duration,
-    /// What is left until its deadline; zero for a tombstone, [`Duration::MAX`] for never.
+    /// The time left until the deadline: zero for a tombstone, and [`Duration::MAX`] if there is no deadline.
     pub budget_left: Duration,
-    /// The bytes it was charged with.
+    /// The bytes charged at admission.
     pub bytes: u64,
 }
 

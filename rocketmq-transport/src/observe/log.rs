@@ -1,4 +1,4 @@
-//! The log line of a failed request, written in one place for every layer.
+//! The log format for failed requests, shared by all layers.
 
 use std::{fmt, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     io::peer::Peer,
 };
 
-/// The fields of the log line of a failed request: one `warn` event, target `rocketmq::request`.
+/// The fields logged for a failed request, as a `warn` event with the target `rocketmq::request`.
 ///
 /// The layer nearest the application writes the line, with [`log_failure!`](crate::log_failure), and may add fields of its
 /// own. Fields that are `None` are left out. Bodies, field values, keys and secrets are never part of it.
@@ -31,44 +31,44 @@ use crate::{
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct FailureLine<'a> {
-    /// The stable identifier of the failure kind.
+    /// The stable error code.
     pub code_id: &'static str,
-    /// Where the request stopped.
+    /// The stage in which the request failed.
     pub stage: Stage,
-    /// What may be assumed of the peer.
+    /// Whether the peer may have acted on the request.
     pub certainty: Certainty,
-    /// Where the time went.
+    /// The time spent in each stage.
     pub clock: &'a StageClock,
-    /// The budget the deadline came from; [`Duration::MAX`] is left out.
+    /// The timeout from which the deadline was computed. [`Duration::MAX`] is not logged.
     pub budget: Duration,
-    /// The bytes the request was charged with.
+    /// The bytes charged at admission.
     pub bytes: u64,
     /// The peer.
     pub peer: Option<&'a Peer>,
     /// The connection.
     pub generation: Option<PendingRequestOwner>,
-    /// The correlation number.
+    /// The correlation id.
     pub opaque: Option<i32>,
-    /// The operation, by its code.
+    /// The request code.
     pub request: Option<i32>,
     /// The number of requests in flight at the peer.
     pub in_flight: Option<u64>,
     /// The admission limit that was reached.
     pub admission: Option<Refusal>,
-    /// How long before the end anything was last received on the connection.
+    /// How long before the failure any data was last received on the connection.
     pub last_heard: Option<Duration>,
-    /// Whether that was after the last byte of the request had left.
+    /// Whether any data was received after the request's last byte was written.
     pub received_since_written: Option<bool>,
-    /// How late the peer has meanwhile answered an earlier request.
+    /// How late the peer's response to an earlier request was, if one arrived during this request.
     pub peer_late: Option<Duration>,
-    /// How long the runtime of the client stood still.
+    /// How long the client's runtime was stalled.
     pub client_stalled: Option<Duration>,
-    /// The number of similar failures that this line stands for.
+    /// The number of similar failures aggregated into this line.
     pub folded: Option<u64>,
 }
 
 impl<'a> FailureLine<'a> {
-    /// A line with these fields alone.
+    /// Creates a line with only the required fields.
     #[must_use]
     pub const fn new(
         code_id: &'static str,
@@ -97,7 +97,7 @@ impl<'a> FailureLine<'a> {
         }
     }
 
-    /// The line of a failure of the transport.
+    /// Creates the line for a transport error.
     #[must_use]
     pub fn of(error: &'a TransportError) -> Self {
         let line = Self {
@@ -108,7 +108,8 @@ impl<'a> FailureLine<'a> {
         line.caused_by(error)
     }
 
-    /// The same line with what `error` says of peer, connection and request; for a larger operation that ended with it.
+    /// Adds the peer, connection and request details from `error`. Use this when a higher-level operation
+    /// failed because of `error`.
     #[must_use]
     pub fn caused_by(mut self, error: &'a TransportError) -> Self {
         self.peer = Some(error.peer());
@@ -127,7 +128,7 @@ impl<'a> FailureLine<'a> {
         self
     }
 
-    /// The fields that failures must have in common to share a line of a [`LogThrottle`](crate::LogThrottle).
+    /// Returns the key by which a [`LogThrottle`](crate::LogThrottle) aggregates similar failures.
     #[must_use]
     pub fn key(&self) -> FailureKey {
         let half_budget = Some(self.budget / 2).filter(|half| !half.is_zero());
@@ -146,7 +147,7 @@ impl<'a> FailureLine<'a> {
     }
 }
 
-/// The fields of a [`FailureLine`] that show what has failed and why, as returned by [`FailureLine::key`].
+/// The fields that identify similar failures, for aggregating log lines. Returned by [`FailureLine::key`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FailureKey {
     code_id: &'static str,
@@ -172,10 +173,10 @@ impl fmt::Debug for FailureLine<'_> {
     }
 }
 
-/// Writes a [`FailureLine`] with a message that says in words what failed, and with further fields of the calling layer.
+/// Logs a [`FailureLine`] with a human-readable message and optional extra fields.
 ///
-/// The calling crate needs `tracing` as a dependency. The message is written as an [`Excerpt`](crate::Excerpt); further text
-/// fields are the caller's to shorten.
+/// The calling crate needs `tracing` as a dependency. The message is written as an
+/// [`Excerpt`](crate::Excerpt); the caller must shorten any extra text fields.
 #[macro_export]
 macro_rules! log_failure {
     ($line:expr, $message:expr $(, $name:ident = $value:expr)* $(,)?) => {{
@@ -216,13 +217,13 @@ macro_rules! log_failure {
     }};
 }
 
-/// Writes the line of a failed request; `in_flight` requests were pending at its peer.
+/// Logs a failed request. `in_flight` is the number of requests that were pending at its peer.
 pub(crate) fn request_failed(error: &TransportError, in_flight: u64) {
     let line = FailureLine { in_flight: Some(in_flight), ..FailureLine::of(error) };
     log_failure!(line, format_args!("request failed: {}", error.reason()));
 }
 
-/// Writes the line that stands for failures without a line of their own.
+/// Logs one aggregated line for failures that the rate limit suppressed.
 pub(crate) fn requests_failed(suppressed: &Suppressed<FailureKey, TransportError>) {
     let Suppressed { count, sample, has_mixed_causes, .. } = suppressed;
     let reason = sample.reason();

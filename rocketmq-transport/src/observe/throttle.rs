@@ -1,4 +1,4 @@
-//! Rate limit of repeated log lines: the first few are written, the others counted.
+//! Rate limiting for repeated log lines: the first few are written, and the rest are counted.
 
 use std::{
     collections::HashMap,
@@ -15,11 +15,13 @@ use crate::core::sync::{Mutex, MutexGuard};
 
 /// Limits how many log lines similar events produce.
 ///
-/// Events are similar if they have the same key. The first [`LINES`](Self::LINES) within a [`WINDOW`](Self::WINDOW) are written. The
-/// others are suppressed: they are counted, and the latest is kept as a sample, until [`take_due`](Self::take_due) returns them after the
-/// end of the window. As long as events go on, all are suppressed, and each window is twice as long as the one before, up to
-/// [`MAX_WINDOW`](Self::MAX_WINDOW). After a window without events, the next one is written. They count as new after `MAX_WINDOW` without
-/// any. Each event is either written or counted, exactly once.
+/// Events are similar if they have the same key. The first [`LINES`](Self::LINES) within a
+/// [`WINDOW`](Self::WINDOW) are written. The others are suppressed: they are counted, and the latest is kept
+/// as a sample, until [`take_due`](Self::take_due) returns them after the end of the window.
+///
+/// While events keep occurring, all are suppressed, and each window is twice as long as the one before, up to
+/// [`MAX_WINDOW`](Self::MAX_WINDOW). After a window without events, the next event is written. After
+/// `MAX_WINDOW` without events, the key starts afresh. Each event is either written or counted, exactly once.
 ///
 /// # Examples
 ///
@@ -66,22 +68,22 @@ struct Window<S> {
 pub enum LogDecision<S> {
     /// Write a line for this event.
     Write(S),
-    /// Write none; the event is counted.
+    /// Do not log the event. It has been counted.
     Suppress {
         /// Set for the first suppressed event of a window: when to call [`LogThrottle::take_due`].
         report_at: Option<Instant>,
     },
 }
 
-/// Events of one window that got no line of their own.
+/// The events that were suppressed during one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Suppressed<K, S> {
     /// The key they share.
     pub key: K,
-    /// Their number.
+    /// The number of suppressed events.
     pub count: u64,
-    /// The latest of them.
+    /// The most recent suppressed event.
     pub sample: S,
     /// Whether they exceeded [`LogThrottle::MAX_CAUSES`], so that the sample's cause may not apply to all.
     pub has_mixed_causes: bool,
@@ -121,15 +123,15 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
     /// The number of causes per key that are counted separately at any time.
     pub const MAX_CAUSES: usize = 16;
 
-    /// A throttle without any events.
+    /// Creates an empty throttle.
     #[must_use]
     pub fn new() -> Self {
         let windows = Mutex::new(Windows { by_key: HashMap::default(), trim_at: MIN_WINDOWS });
         Self { first_window: Self::WINDOW, windows }
     }
 
-    /// A throttle whose windows all have the length [`MAX_WINDOW`](Self::MAX_WINDOW). It also folds events that recur only once in a few
-    /// seconds.
+    /// Creates a throttle whose windows all last [`MAX_WINDOW`](Self::MAX_WINDOW), so that it also aggregates
+    /// events that recur only every few seconds.
     #[must_use]
     pub fn with_max_window() -> Self {
         Self { first_window: Self::MAX_WINDOW, ..Self::new() }
@@ -140,13 +142,13 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
         self.record_with_cause(key, "", sample, now)
     }
 
-    /// Records an event that is counted only with events of the same key and the same `cause`.
+    /// Records an event, aggregating it only with events that share both its key and its `cause`.
     ///
     /// `cause` is the text of an error. Words that contain a digit, such as durations and ids, are ignored,
     /// unless they follow `answered`, `code`, `HTTP` or `status`.
     ///
-    /// A key has up to [`MAX_CAUSES`](Self::MAX_CAUSES) causes. Further ones share one count, which is
-    /// [marked](Suppressed::has_mixed_causes). A cause is forgotten [`MAX_WINDOW`](Self::MAX_WINDOW) after
+    /// Each key tracks up to [`MAX_CAUSES`](Self::MAX_CAUSES) causes. Further causes share one count, which
+    /// is [marked](Suppressed::has_mixed_causes). A cause is forgotten [`MAX_WINDOW`](Self::MAX_WINDOW) after
     /// its last window has ended.
     pub fn record_with_cause(&self, key: K, cause: &str, sample: S, now: Instant) -> LogDecision<S> {
         let cause = fingerprint(cause);
@@ -182,7 +184,7 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
         (due, pending.map(|window| window.ends).min())
     }
 
-    /// Takes all suppressed events, for the shutdown of the log's owner.
+    /// Takes all suppressed events, whether or not they are due. Call this at shutdown.
     pub fn take_all(&self) -> Vec<Suppressed<K, S>> {
         let by_key = mem::take(&mut self.windows().by_key);
         let mut all = Vec::new();
@@ -242,7 +244,7 @@ impl<K: Eq + Hash, S> Windows<K, S> {
     }
 }
 
-/// The least number of windows at which expired ones are removed, so that the cost is spread over many events.
+/// Expired windows are removed only once there are this many keys, which amortises the cost.
 const MIN_WINDOWS: usize = 64;
 
 /// Omits keys and samples: formatting them would run foreign code under the lock.

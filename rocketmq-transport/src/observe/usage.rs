@@ -1,4 +1,4 @@
-//! The usage of a transport.
+//! Snapshots of a transport's resource usage.
 
 use std::collections::HashMap;
 
@@ -7,13 +7,14 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Requests and bytes in use per level of the limits, and counts per peer.
+/// The requests and bytes in use at each admission level, with per-peer counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Usage {
     /// Data requests and long polls of all peers, and bytes retained outside of requests.
     pub client: Used,
-    /// Every peer with a channel. A channel is removed after [`max_peer_idle`](crate::TransportConfig::max_peer_idle) without use.
+    /// Every recently used peer. A peer is evicted after
+    /// [`max_peer_idle`](crate::TransportConfig::max_peer_idle) without use.
     pub peers: Vec<PeerUsage>,
     /// The counters of evicted peers, so that sums over all peers never decrease.
     pub forgotten: Counters,
@@ -26,7 +27,8 @@ impl Usage {
         self.client.is_idle() && self.peers.iter().all(PeerUsage::is_idle)
     }
 
-    /// Adds the usage of the bulk connections, so that each peer has one entry. The level of the client already covers them.
+    /// Adds the usage of the bulk connections, so that each peer has one entry. The client level already
+    /// includes them.
     pub(crate) fn with_bulk(mut self, bulk: Self) -> Self {
         self.forgotten.add(bulk.forgotten);
         let mut bulk: HashMap<_, _> =
@@ -47,7 +49,8 @@ impl Usage {
 pub struct PeerUsage {
     /// The peer, as configured.
     pub peer: Peer,
-    /// Open connections: at most one of each kind accepts requests, and the others finish theirs.
+    /// The number of open connections. At most one ordinary and one bulk connection accept requests; the
+    /// others are draining.
     pub connections: usize,
     /// Data requests and long polls.
     pub used: Used,
@@ -57,21 +60,21 @@ pub struct PeerUsage {
     pub data: Used,
     /// Long polls.
     pub long_poll: Used,
-    /// Requests registered with a connection whose callers wait.
+    /// Requests that are assigned to a connection and whose callers are still waiting.
     pub pending: u64,
-    /// Pending requests of which no byte has left.
+    /// Pending requests whose first byte has not been written.
     pub queued: u64,
     /// Abandoned requests that are remembered for their late responses.
     pub tombstones: u64,
-    /// Requests sent by the peer so far that no handler has taken, because there is none or its limits were reached, or whose response was
-    /// dropped because the peer does not read.
+    /// The number of peer-initiated requests that were dropped because there is no handler or its limit was
+    /// reached, or whose response was dropped because the peer is not reading.
     pub dropped_peer_requests: u64,
     #[doc(hidden)]
     #[deprecated(note = "use `dropped_peer_requests`")]
     pub peer_requests: u64,
-    /// Responses so far that were received after their request had ended, and were still matched to it.
+    /// The number of responses that were matched to a request that had already timed out or been cancelled.
     pub late: u64,
-    /// Responses so far without a pending request or tombstone.
+    /// The number of responses that matched neither a pending nor a remembered request.
     pub unsolicited: u64,
 }
 

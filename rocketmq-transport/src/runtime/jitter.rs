@@ -1,4 +1,4 @@
-//! Random pauses.
+//! Jitter for backoff delays.
 
 use std::time::Duration;
 

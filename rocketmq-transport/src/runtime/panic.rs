@@ -1,4 +1,4 @@
-//! Panics in code that the user supplies, as errors that name the kind of code.
+//! Catches panics in user-supplied code and converts them to errors.
 
 use std::{
     any::Any,
@@ -40,7 +40,7 @@ impl fmt::Display for UserCode {
     }
 }
 
-/// A panic in user code. It is a cause in the error of the request for which the code was called.
+/// A panic caught in user code. It appears in the source chain of the affected request's error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panicked {
     user_code: UserCode,
@@ -48,12 +48,12 @@ pub struct Panicked {
 }
 
 impl Panicked {
-    /// `payload` is the panic as caught by [`catch_unwind`] or by the end of a task.
+    /// `payload` is the panic as caught by [`catch_unwind`] or returned by a joined task.
     pub(crate) fn new(user_code: UserCode, payload: Box<dyn Any + Send>) -> Self {
         let text = payload.downcast_ref::<&str>().copied();
         let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
         let message = text.map(excerpt);
-        // The payload is a value of the user too, so its drop can panic in turn.
+        // The payload also comes from user code, so dropping it can panic again.
         if let Err(another) = catch_unwind(AssertUnwindSafe(|| drop(payload))) {
             mem::forget(another);
         }
@@ -66,13 +66,13 @@ impl Panicked {
         self.user_code
     }
 
-    /// The panic message, if it is a text: an [`Excerpt`] of its first 200 characters.
+    /// The panic message, if it is a string: an [`Excerpt`] of its first 200 characters.
     #[must_use]
     pub fn message(&self) -> Option<&str> {
         self.message.as_deref()
     }
 
-    /// The stable identifier of the failure: `RMQ-T13`.
+    /// The stable error code: `RMQ-T13`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T13"

@@ -18,7 +18,7 @@ use crate::codec::{
 #[derive(Clone, Debug)]
 pub struct ClientHandle {
     frames: mpsc::Sender<Vec<u8>>,
-    /// A counter without other memory that depends on it, hence `Relaxed`.
+    /// The counter synchronises no other memory, hence `Relaxed`.
     next_opaque: Arc<AtomicI32>,
     options: EncodeOptions,
     limits: FrameLimits,
@@ -36,8 +36,8 @@ impl ClientHandle {
         (Self { frames, next_opaque: Arc::default(), options, limits: config.limits, end_of_stream }, queue)
     }
 
-    /// Waits until the client has closed its side of the connection, or the connection has ended. A handler that holds a request can stop
-    /// waiting then.
+    /// Waits until the client has shut down its write side or the connection has closed. A handler that holds
+    /// a long poll can use this to stop waiting.
     ///
     /// # Cancel safety
     ///
@@ -48,8 +48,8 @@ impl ClientHandle {
 
     /// Queues `request` as a one-way request, without waiting for the socket.
     ///
-    /// Returns false if it is not sent, because the connection has ended, 64 requests are queued already, or the request exceeds
-    /// the limits of a frame. True only means that it is queued: a connection that is lost loses it.
+    /// Returns `false` if the connection has closed, 64 requests are already queued, or the request exceeds
+    /// the frame limits. `true` means only that the request was queued; it is lost if the connection fails.
     pub fn notify(&self, request: &Request<'_>) -> bool {
         let opaque = Opaque(self.next_opaque.fetch_add(1, Relaxed));
         let frame = request.encode_oneway(opaque, self.options, &self.limits);

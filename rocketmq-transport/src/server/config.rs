@@ -8,13 +8,14 @@ use crate::{codec::FrameLimits, config::parse::ParseSettingError};
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ServerConfig {
-    /// The limits of frames in both directions. A larger request closes its connection. A larger response is replaced by
-    /// [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR). Default 16 MiB for a frame and 1 MiB for its header.
+    /// Size limits for sent and received frames. A larger request closes its connection. A larger response is
+    /// replaced by [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR). Default 16 MiB for a frame and 1 MiB
+    /// for its header.
     pub limits: FrameLimits,
     /// Maximum requests in flight per connection. At the limit, the server stops reading from the connection. Default 256.
     pub max_in_flight: NonZeroUsize,
-    /// How long requests in flight may continue after the client has closed its direction of the connection, or after the server
-    /// was closed. [`Duration::MAX`] means no limit. Default 5 s.
+    /// How long requests in flight may continue after the client has shut down its write side, or after the
+    /// server was closed. [`Duration::MAX`] means no limit. Default 5 s.
     pub max_drain: Duration,
     /// How long a connection may be idle: nothing is read or written, and no request is in flight. It is closed after that. Brokers have the
     /// same limit. [`Duration::MAX`] means no limit. Default 120 s.
@@ -49,7 +50,7 @@ pub enum ResponseEncoding {
     AsRequest,
 }
 
-/// Accepts `json` or `as-request`, in upper or lower case.
+/// Accepts `json` or `as-request`, ignoring case.
 impl FromStr for ResponseEncoding {
     type Err = ParseSettingError;
 

@@ -26,10 +26,10 @@ pub(crate) trait Responder: Send + Sync + 'static {
         prepared: Self::Prepared,
     ) -> impl Future<Output = Responses> + Send;
 
-    /// As [`Handler::connected`].
+    /// Same as [`Handler::connected`].
     fn connected(&self, remote: SocketAddr, client: ClientHandle);
 
-    /// As [`Handler::disconnected`].
+    /// Same as [`Handler::disconnected`].
     fn disconnected(&self, remote: SocketAddr);
 }
 

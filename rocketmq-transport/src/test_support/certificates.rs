@@ -11,7 +11,10 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-/// A certificate authority. Its folder has its certificate and all that it has issued, and is removed when this value is dropped.
+/// A certificate authority for tests. It keeps its own certificate and those it issues in a temporary
+/// directory, which is removed on drop.
+///
+/// Requires the `test-support` and `tls` features.
 ///
 /// # Panics
 ///
@@ -23,7 +26,9 @@ pub struct Authority {
     issued: AtomicU32,
 }
 
-/// The files of a certificate and of its private key, in PEM form.
+/// The PEM files for an issued certificate and its private key.
+///
+/// Requires the `test-support` and `tls` features.
 #[derive(Clone, Debug)]
 pub struct Issued {
     /// The file with the certificate.
@@ -33,7 +38,7 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// An authority with a key of its own, and a folder in that for temporary files.
+    /// Creates an authority with a new key and a new temporary directory.
     #[must_use]
     pub fn new() -> Self {
         let folder = TempDir::with_prefix("rocketmq-certificates-").expect("a folder for certificates");
@@ -48,13 +53,13 @@ impl Authority {
         Self { issuer: Issuer::new(params, key), folder, issued: AtomicU32::new(0) }
     }
 
-    /// The file with the certificate of the authority.
+    /// The path to the authority's root certificate.
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.file(ROOT)
     }
 
-    /// The path of a file in the folder, which may not exist.
+    /// The path to `name` in the authority's directory. The file need not exist.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)

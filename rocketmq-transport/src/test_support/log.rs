@@ -17,6 +17,8 @@ use tracing::{
 use crate::core::sync::Mutex;
 
 /// Captures the events that are logged on the current thread, until it is dropped. Spans are ignored.
+///
+/// Requires the `test-support` feature.
 #[derive(Debug)]
 pub struct LogSink {
     lines: Arc<Mutex<Vec<LogLine>>>,
@@ -24,16 +26,18 @@ pub struct LogSink {
 }
 
 /// One log event.
+///
+/// Requires the `test-support` feature.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LogLine {
-    /// Its level.
+    /// The event's level.
     pub level: Level,
-    /// Its target.
+    /// The event's target.
     pub target: String,
-    /// Its message.
+    /// The event's message.
     pub message: String,
-    /// Its other fields, formatted.
+    /// The remaining fields, formatted as strings.
     pub fields: BTreeMap<String, String>,
 }
 

@@ -26,6 +26,8 @@ use crate::{
 
 /// A network in memory. Each connection that a transport opens is accepted as a [`ScriptedPeer`].
 ///
+/// Requires the `test-support` feature.
+///
 /// Dials succeed at once by default. [`set_dialing`](Self::set_dialing) changes that.
 #[derive(Debug)]
 pub struct Network {
@@ -33,21 +35,23 @@ pub struct Network {
     accepted: mpsc::UnboundedReceiver<ScriptedPeer>,
 }
 
-/// The outcome of dials.
+/// How a [`Network`] treats connection attempts.
+///
+/// Requires the `test-support` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialing {
-    /// They succeed.
+    /// Dials succeed.
     Connect,
-    /// They stay in flight until another outcome is set.
+    /// Dials stay pending until another outcome is set.
     Hold,
-    /// They fail.
+    /// Dials fail with this error kind.
     Refuse(io::ErrorKind),
-    /// They panic.
+    /// Dials panic.
     Panic,
 }
 
 impl Network {
-    /// A network whose pipes hold `pipe_bytes` in each direction.
+    /// Creates a network whose pipes buffer `pipe_bytes` in each direction.
     #[must_use]
     pub fn new(pipe_bytes: usize) -> Self {
         let (peers, accepted) = mpsc::unbounded_channel();
@@ -114,7 +118,7 @@ struct PipeConnector {
     pipe_bytes: usize,
     dialing: watch::Sender<Dialing>,
     settings: Mutex<PipeSettings>,
-    /// A counter without other memory that depends on it, hence `Relaxed`.
+    /// The counter synchronises no other memory, hence `Relaxed`.
     dials: AtomicUsize,
     peers: mpsc::UnboundedSender<ScriptedPeer>,
 }

@@ -21,15 +21,19 @@ use crate::{
 
 /// The peer's end of a connection.
 ///
-/// It reads only when a method does, so a peer whose methods are not called is a stalled one. The frames and bytes that it
-/// counts are independent evidence of what the transport has sent. Dropping it closes the connection in both directions; unread
-/// bytes are lost.
+/// Requires the `test-support` feature.
+///
+/// The peer reads only during method calls, so a peer that is left alone behaves like a stalled server. The
+/// frames and bytes that it counts are independent evidence of what the transport has sent. Dropping it
+/// closes the connection in both directions; unread bytes are lost.
 pub struct ScriptedPeer<S = PipeEnd> {
     name: Peer,
     stream: FrameStream<S>,
 }
 
-/// The frames that a stream had up to its end.
+/// Everything that remained to be read before the end of a stream.
+///
+/// Requires the `test-support` feature.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Rest {
@@ -40,7 +44,8 @@ pub struct Rest {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
-    /// A peer at the other end of any stream, for example of an accepted socket. `name` is the transport's name for it.
+    /// Creates a peer on any stream, such as an accepted socket. `name` is the address that the transport
+    /// dialled.
     pub fn at(name: Peer, stream: S) -> Self {
         Self { name, stream: FrameStream::new(stream) }
     }
@@ -69,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
     ///
     /// # Panics
     ///
-    /// If the stream ends first, has bytes that are not a frame, or has nothing to read for ten minutes.
+    /// If the stream ends first, contains an invalid frame, or delivers nothing for ten minutes.
     ///
     /// # Cancel safety
     ///
@@ -88,11 +93,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
     ///
     /// # Panics
     ///
-    /// As [`expect`](Self::expect), and if the frame has another code.
+    /// Same as [`expect`](Self::expect), and if the frame has another code.
     ///
     /// # Cancel safety
     ///
-    /// As [`expect`](Self::expect).
+    /// Same as [`expect`](Self::expect).
     pub async fn expect_code(&mut self, code: i32) -> Command {
         let frame = self.expect().await;
         assert_eq!(frame.code(), Code(code), "another request than expected: {frame:?}");
@@ -103,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
     ///
     /// # Panics
     ///
-    /// If the stream fails, or has bytes that are not a frame.
+    /// If the stream fails or contains an invalid frame.
     ///
     /// # Cancel safety
     ///
@@ -215,7 +220,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
         let _ = self.stream.io.flush().await;
     }
 
-    /// Closes the direction to the transport. The other direction stays open.
+    /// Shuts down the peer's write side. The peer can still read.
     ///
     /// # Cancel safety
     ///
@@ -248,17 +253,18 @@ impl ScriptedPeer<PipeEnd> {
         self.stream.io.accept_all();
     }
 
-    /// Makes flushes of the transport wait until [`release_flush`](Self::release_flush).
+    /// Makes the transport's flushes wait until [`release_flush`](Self::release_flush).
     pub fn hold_flush(&self) {
         self.stream.io.hold_flush();
     }
 
-    /// Completes the waiting flush of the transport, and no longer delays new ones.
+    /// Completes the transport's pending flush and stops delaying new ones.
     pub fn release_flush(&self) {
         self.stream.io.release_flush();
     }
 
-    /// Resets the connection: reads and writes of the transport fail with `kind`, and bytes in flight are lost.
+    /// Resets the connection: the transport's reads and writes fail with `kind`, and bytes in flight are
+    /// lost.
     pub fn reset(self, kind: io::ErrorKind) {
         self.stream.io.reset(kind);
     }

@@ -1,4 +1,4 @@
-//! An in-memory pipe whose writes can be limited to the byte.
+//! An in-memory pipe that can be made to accept an exact number of bytes.
 
 mod buffer;
 
@@ -17,6 +17,8 @@ use crate::fault::Abort;
 
 /// One end of an in-memory pipe.
 ///
+/// Requires the `test-support` feature.
+///
 /// Each direction holds a bounded number of bytes. Dropping an end closes both directions: the other end reads the remaining
 /// bytes, then the end of the stream, and its writes fail.
 #[derive(Debug)]
@@ -26,7 +28,7 @@ pub struct PipeEnd {
 }
 
 impl PipeEnd {
-    /// Both ends of a pipe that holds `bytes` in each direction.
+    /// Creates both ends of a pipe that buffers `bytes` in each direction.
     ///
     /// # Panics
     ///

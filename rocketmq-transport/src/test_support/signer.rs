@@ -17,21 +17,25 @@ use crate::{
 };
 
 /// A signer that adds one field, `Signature`.
+///
+/// Requires the `test-support` feature.
 #[derive(Debug)]
 pub struct ScriptedSigner {
     readiness: watch::Sender<Readiness>,
-    /// A counter without other memory that depends on it, hence `Relaxed`.
+    /// The counter synchronises no other memory, hence `Relaxed`.
     calls: AtomicUsize,
 }
 
 /// The behaviour of a [`ScriptedSigner`].
+///
+/// Requires the `test-support` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// It signs at once.
+    /// Sign immediately.
     Ready,
-    /// It waits until another value is set.
+    /// Wait until another behaviour is set.
     Hold,
-    /// It fails.
+    /// Return an error.
     Fail,
 }
 

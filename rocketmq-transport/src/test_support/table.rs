@@ -32,7 +32,10 @@ use crate::{
 
 /// The pending table of a transport, without connections.
 ///
-/// A test can complete requests of any owner, including one of another table, which a [`Transport`](crate::Transport) never does.
+/// Requires the `test-support` feature.
+///
+/// A test can deliver a response under any owner, even one issued by another table, which a
+/// [`Transport`](crate::Transport) never does.
 #[derive(Debug)]
 pub struct PendingTable {
     pending: Arc<PendingRequestTable>,
@@ -41,18 +44,20 @@ pub struct PendingTable {
 }
 
 /// The outcome of a response.
+///
+/// Requires the `test-support` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion {
-    /// It completed a request.
+    /// The response completed a request.
     Completed,
-    /// Its request had ended this long before.
+    /// The response arrived this long after its request was abandoned.
     Late(Duration),
-    /// There is neither a request nor a tombstone for it.
+    /// The response matches neither a pending request nor a tombstone.
     Unsolicited {
         /// Whether the generation has ever used the opaque.
         ever_used: bool,
     },
-    /// The owner is not of this table.
+    /// This table did not issue the owner.
     ForeignOwner,
 }
 
@@ -114,7 +119,9 @@ impl PendingTable {
     }
 }
 
-/// One generation of a [`PendingTable`].
+/// One connection's part of a [`PendingTable`].
+///
+/// Requires the `test-support` feature.
 #[derive(Debug)]
 pub struct Generation<'a> {
     shared: ConnectionShared,
@@ -180,6 +187,8 @@ impl<'a> Generation<'a> {
 }
 
 /// One request of a [`Generation`].
+///
+/// Requires the `test-support` feature.
 #[derive(Debug)]
 pub struct PendingRequest<'a> {
     record: Arc<RequestRecord>,
@@ -187,18 +196,19 @@ pub struct PendingRequest<'a> {
 }
 
 impl PendingRequest<'_> {
-    /// Its opaque.
+    /// The request's opaque.
     #[must_use]
     pub fn opaque(&self) -> Opaque {
         self.record.opaque
     }
 
-    /// Ends it as if its deadline had passed.
+    /// Fails the request as if its deadline had passed.
     pub fn expire(&self) {
         self.shared.cancel(&self.record, Cancellation::DeadlineExpired, Instant::now());
     }
 
-    /// Its response, or the stage in which it failed. `None` while it is in flight, and after the outcome was returned once.
+    /// Takes the response, or the stage in which the request failed. Returns `None` while the request is in
+    /// flight and after the outcome has been taken.
     #[must_use]
     pub fn outcome(&self) -> Option<Result<Command, Stage>> {
         match self.record.poll_outcome(&Context::from_waker(Waker::noop())) {

@@ -14,7 +14,9 @@ use tokio::{
     time::{advance, pause, timeout},
 };
 
-/// Runs all tasks of the current runtime until each of them waits. The clock does not advance.
+/// Yields until all tasks in the current runtime are idle, without advancing the clock.
+///
+/// Requires the `test-support` feature.
 ///
 /// This requires a current-thread runtime, and tasks that wait for each other and not for sockets.
 ///
@@ -27,8 +29,12 @@ pub async fn settle() {
     }
 }
 
-/// Makes the clock of the current runtime follow real time, but by at most 10 ms between two polls of its sockets. For the tests of
-/// this workspace that need sockets: time in which their process does not run uses up no budget. Further calls have no effect.
+/// Makes the current runtime's clock follow real time, but advance by at most 10 ms between two socket polls.
+///
+/// This workspace's socket tests use it so that time in which the process is not scheduled does not count
+/// against their timeouts. Further calls have no effect.
+///
+/// Requires the `test-support` feature.
 ///
 /// The clock counts as paused, so a test can skip a wait with [`advance`]. It occupies a blocking thread until the runtime ends.
 ///
@@ -73,7 +79,7 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 const SETTLE_YIELDS: usize = 128;
 /// The usual step of a steady clock.
 const TICK: Duration = Duration::from_millis(2);
-/// The longest one. A budget of a second lasts for a hundred polls of the sockets.
+/// The longest step. A one-second timeout therefore lasts for at least a hundred socket polls.
 const MAX_STEP: Duration = Duration::from_millis(10);
 
 #[cfg(test)]

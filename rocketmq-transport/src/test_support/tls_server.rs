@@ -1,4 +1,4 @@
-//! The server side of TLS, and clients that make their connections themselves.
+//! A TLS server and a raw TLS client configuration for tests.
 
 use std::{fmt, io, net::SocketAddr, sync::Arc};
 
@@ -17,12 +17,15 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use super::certificates::{Authority, Issued};
 use crate::connect::AcceptAny;
 
-/// Accepts TLS on connections, which may be in memory.
+/// Accepts TLS on any stream, including in-memory ones.
+///
+/// Requires the `test-support` and `tls` features.
 #[derive(Clone)]
 pub struct TlsServer(TlsAcceptor);
 
 impl TlsServer {
-    /// A server with this certificate. With `clients`, it requires a certificate that this authority has issued.
+    /// Creates a server that presents `issued`. If `clients` is set, the server requires a client certificate
+    /// from that authority.
     ///
     /// # Panics
     ///
@@ -50,7 +53,7 @@ impl TlsServer {
     ///
     /// # Errors
     ///
-    /// Those of the connection, and the reason why one side has refused the other.
+    /// Fails on an I/O error, or if either side rejects the handshake.
     pub async fn accept<IO>(&self, stream: IO) -> io::Result<TlsStream<IO>>
     where
         IO: AsyncRead + AsyncWrite + Unpin,
@@ -68,7 +71,7 @@ impl TlsServer {
     ///
     /// # Errors
     ///
-    /// Those of the operating system.
+    /// Returns the operating system's error if the socket cannot be bound.
     pub async fn relay(&self, server: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -92,7 +95,10 @@ impl fmt::Debug for TlsServer {
     }
 }
 
-/// The settings of a client that accepts every certificate, for connections that are made without a transport.
+/// Returns a rustls client configuration that accepts any certificate, for connections made without a
+/// transport.
+///
+/// Requires the `test-support` and `tls` features.
 #[must_use]
 pub fn tls_client_config() -> Arc<ClientConfig> {
     let provider = provider();

@@ -1,7 +1,7 @@
-//! The future of a request, from its first poll to its end.
+//! The future that drives a request from its first poll to completion.
 //!
-//! Written by hand, so that its size is that of its largest state and not the sum of all. What a request holds before its frame moves to
-//! the heap, and only if the request has to wait there.
+//! It is written by hand so that it is only as large as its largest state. The state needed before the frame
+//! is queued moves to the heap, and only if the request has to wait.
 
 use std::{
     cell::OnceCell,
@@ -45,7 +45,7 @@ enum State<'a, O> {
         options: O,
         kind: Kind,
     },
-    /// It has to wait for something before its frame.
+    /// Waiting for admission, a connection or a signature.
     Blocked(Resumed<'a>),
     Submitted(ResponseFuture),
     Done,
@@ -66,7 +66,7 @@ impl<'t: 'a, 'a, O, F> Call<'t, 'a, O, F> {
 }
 
 impl<'t: 'a, 'a, O: IntoCallOptions, F> Call<'t, 'a, O, F> {
-    /// Drives the request until a connection has accepted it, and hands out the rest of it.
+    /// Drives the request until a connection has accepted it, and returns a handle for awaiting the response.
     #[inline]
     pub(super) fn poll_pending(
         &mut self,
@@ -115,8 +115,9 @@ impl<'t: 'a, 'a, O: IntoCallOptions, F> Call<'t, 'a, O, F> {
 
 /// The future of a request, returned by [`Transport::call`](crate::Transport::call).
 pub trait RequestFuture: Future + Send + Unpin {
-    /// Ends the request as a drop does, and returns a handle to its response, which may still arrive. `None` if the future has
-    /// completed, or no connection had accepted the request. A response that has just arrived is kept.
+    /// Cancels the request as dropping it would, and returns a handle to the response, which may still
+    /// arrive. A response that has just arrived is kept. Returns `None` if the future has completed or the
+    /// request was not yet queued on a connection.
     ///
     /// If its first byte was not sent yet, the request is withdrawn, and [`LateAnswer::wait`] returns `None` at once. The future panics if it
     /// is polled again.
@@ -169,8 +170,8 @@ fn resume_boxed<'a>(
     Box::pin(resume(channels, channel, outbound, blocked))
 }
 
-/// Waits for what a request was blocked by, and submits it again until a connection accepts it. Cancel safe: what the request has
-/// acquired is returned.
+/// Waits until the request is unblocked and resubmits it, until a connection accepts it. Cancel safe:
+/// dropping the future releases everything that the request has acquired.
 async fn resume<'a>(
     channels: &'a Arc<Channels>,
     mut channel: Arc<Channel>,
@@ -180,7 +181,7 @@ async fn resume<'a>(
     loop {
         match &blocked {
             Blocked::Evicted => channel = channels.successor(&channel),
-            // The connection will need a keeper.
+            // The new connection will need the channel's maintenance task, the keeper.
             Blocked::Dialing(_) => channels.ensure_keeper(&channel),
             Blocked::Admission(_) | Blocked::Signing => {}
         }
@@ -193,5 +194,5 @@ async fn resume<'a>(
     }
 }
 
-/// The contract of every future.
+/// The panic message for polling a completed future.
 const DONE: &str = "a call is not polled after its end";

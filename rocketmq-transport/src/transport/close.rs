@@ -1,4 +1,4 @@
-//! The graceful close of a transport.
+//! Graceful shutdown of a transport.
 
 use std::sync::Arc;
 
@@ -15,17 +15,18 @@ use crate::{
 pub struct CloseReport {
     /// Requests that succeeded during the close.
     pub finished: u64,
-    /// Requests that failed during the close: by their deadline, their caller, or a lost connection.
+    /// Requests that timed out, were cancelled or lost their connection during the close.
     pub failed: u64,
-    /// Requests that were still in flight at the bound, and were ended by it.
+    /// Requests that were aborted because they were still in flight when the time limit expired.
     pub abandoned: u64,
 }
 
-/// Closes all channels, and ends what is in flight at `bound`; [`Transport::close`](crate::Transport::close) documents it.
+/// Closes all channels, and fails the requests still in flight at `bound`;
+/// [`Transport::close`](crate::Transport::close) documents it.
 pub(crate) async fn close(channels: &[Arc<Channels>; 2], bound: Option<Instant>) -> CloseReport {
     // The ordinary and the bulk channels share both.
     let ChannelDeps { closed, tasks, .. } = &channels[0].deps;
-    // First, so that a channel which is not listed below opens nothing.
+    // Signal first, so that a channel created after the listing below opens no connection.
     closed.close();
     let all = Vec::from_iter(channels.iter().flat_map(|channels| channels.list()));
     let mut before = RequestCounts::default();

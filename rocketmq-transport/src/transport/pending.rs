@@ -1,4 +1,4 @@
-//! A request that a connection has accepted, for a caller that wants to act while it waits.
+//! A handle to a submitted request, for callers that hedge or withdraw slow requests.
 
 use std::{
     fmt,
@@ -20,11 +20,12 @@ use crate::{
     observe::MeasuredRequest,
 };
 
-/// A request that a connection has accepted, from [`Transport::submit`](crate::Transport::submit). Await it for the
-/// result, which is that of [`Transport::call`](crate::Transport::call).
+/// A request that has been queued on a connection, returned by
+/// [`Transport::submit`](crate::Transport::submit). Awaiting it yields the same result as
+/// [`Transport::call`](crate::Transport::call).
 ///
-/// The request continues whether or not this is polled. A drop withdraws a queued frame. A frame that was started is
-/// finished, and the peer may act on it.
+/// The request makes progress whether or not this future is polled. Dropping the future withdraws a frame
+/// that is still queued. A partly written frame is written to its end, and the peer may act on it.
 #[must_use = "a drop cancels the request"]
 pub struct PendingResponse<'t> {
     channels: &'t Arc<Channels>,
@@ -43,8 +44,9 @@ impl<'t> PendingResponse<'t> {
         Self { channels, measured, response }
     }
 
-    /// Waits for the result, but only until [`CallOptions::overdue_at`](crate::CallOptions::overdue_at). After `None`
-    /// the request continues, and can be awaited. Unlike a timeout, this sets no timer for each request.
+    /// Waits for the result, but only until [`CallOptions::overdue_at`](crate::CallOptions::overdue_at). If
+    /// this returns `None`, the request continues and can still be awaited. Unlike `tokio::time::timeout`,
+    /// this needs no per-request timer.
     ///
     /// # Cancel safety
     ///
@@ -60,24 +62,25 @@ impl<'t> PendingResponse<'t> {
         })
     }
 
-    /// Withdraws the request if no byte of it has left. It then ends with
+    /// Withdraws the request if none of it has been written. It then fails with
     /// [`NotStarted`](crate::TransportErrorKind::NotStarted). A request that has started continues.
     pub fn withdraw(&self) {
         self.response.cancel(Cancellation::NotStarted);
     }
 
-    /// Ends the request as if its deadline had come. A result that has arrived is kept.
+    /// Fails the request as if its deadline had expired. A result that has already arrived is kept.
     pub fn expire(&self) {
         self.response.cancel(Cancellation::DeadlineExpired);
     }
 
-    /// Ends the request as a drop does, and returns a handle to its response, which may still arrive.
+    /// Cancels the request as dropping it would, and returns a handle to its response, which may still
+    /// arrive.
     #[must_use]
     pub fn abandon(self) -> LateAnswer {
         self.response.late_answer()
     }
 
-    /// The stage that the request has reached, and where the time has gone up to now.
+    /// The request's current stage and the time spent in each stage so far.
     #[must_use]
     pub fn stage_clock(&self) -> StageClock {
         let mut clock = self.response.record().clock();
@@ -85,8 +88,8 @@ impl<'t> PendingResponse<'t> {
         clock
     }
 
-    /// For how long its connection has had bytes to write, and has neither written one nor received a
-    /// response. This stays short on a link that is full but works, and is zero if the socket takes all bytes.
+    /// How long the connection has had data to write without writing a byte or receiving a response. The
+    /// value stays small on a saturated but working link, and is zero while the socket accepts all writes.
     #[must_use]
     pub fn write_stall(&self) -> Duration {
         self.response.write_stalled_since().map_or(Duration::ZERO, |since| since.elapsed())
@@ -98,7 +101,7 @@ impl<'t> PendingResponse<'t> {
         self.response.generation()
     }
 
-    /// Its correlation number on that connection.
+    /// The request's correlation id on its connection.
     #[must_use]
     pub fn opaque(&self) -> Opaque {
         self.response.record().opaque
@@ -131,13 +134,13 @@ impl fmt::Debug for PendingResponse<'_> {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Completed {
-    /// The response, of any status.
+    /// The response, which may carry an error status.
     pub response: Command,
-    /// Where the time went.
+    /// The time spent in each stage.
     pub clock: StageClock,
-    /// The connection that carried it.
+    /// The connection that carried the request.
     pub generation: PendingRequestOwner,
-    /// Its correlation number on that connection.
+    /// The request's correlation id on its connection.
     pub opaque: Opaque,
 }
 
@@ -149,7 +152,7 @@ impl From<Success> for Completed {
     }
 }
 
-/// Shows the end of a request in the metrics, and a failure in the log.
+/// Records a finished request in the metrics, and logs it if it failed.
 #[inline]
 pub(super) fn observe_end(
     channels: &Arc<Channels>,

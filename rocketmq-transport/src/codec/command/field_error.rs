@@ -1,10 +1,10 @@
-//! The error of a received field that is missing or does not parse.
+//! The error for a missing or invalid header field.
 
 use std::{error::Error, fmt};
 
 use crate::error::excerpt::Excerpt;
 
-/// A field of a received header that is missing or does not parse.
+/// The error returned when a field in a received header is missing or cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
     name: &'static str,
@@ -38,7 +38,7 @@ impl FieldError {
         self.expected
     }
 
-    /// The stable identifier of the failure: `RMQ-T12`.
+    /// The stable error code: `RMQ-T12`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T12"

@@ -11,17 +11,17 @@ pub trait Header: Send + Sync {
     ///
     /// # Panics
     ///
-    /// A panic reaches the task that polls the request. Nothing has been sent then, and the permits of the request
-    /// are released.
+    /// A panic propagates to the task that polls the request. Nothing has been sent at that point, and the
+    /// request's admission permits are released.
     fn write(&self, fields: &mut Fields<'_>);
 
-    /// The language that the command names. Default [`Language::Rust`].
+    /// The client language to report in the header. Default [`Language::Rust`].
     fn language(&self) -> Language {
         Language::Rust
     }
 }
 
-/// The language that a command names as that of its sender (`LanguageCode`).
+/// The sender's programming language, as reported in a header (`LanguageCode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Language {
@@ -36,7 +36,8 @@ impl Header for () {
     fn write(&self, _: &mut Fields<'_>) {}
 }
 
-/// Names and values, such as `[("topic", "orders"), ("queueId", "3")]`. Numbers are texts in a frame, too.
+/// Names and values, such as `[("topic", "orders"), ("queueId", "3")]`. Numbers are sent as strings on the
+/// wire.
 impl<K: AsRef<str> + Send + Sync, V: AsRef<str> + Send + Sync, const N: usize> Header for [(K, V); N] {
     fn write(&self, fields: &mut Fields<'_>) {
         self.iter().for_each(|(name, value)| fields.str(name.as_ref(), value.as_ref()));
@@ -58,8 +59,8 @@ impl<'a> Fields<'a> {
         Self(sink)
     }
 
-    /// A text field. An empty value is omitted: the binary form cannot hold it, and a broker that checks signatures
-    /// would sign other fields than the client.
+    /// Writes a string field. An empty value is omitted: the binary encoding cannot represent it, so a broker
+    /// would compute the signature over different fields than the client.
     #[inline]
     pub fn str(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
@@ -67,19 +68,19 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// An integer field, in decimal.
+    /// Writes an integer field in decimal.
     #[inline]
     pub fn int(&mut self, name: &str, value: i64) {
         self.0.int(name, value);
     }
 
-    /// A boolean field, `true` or `false`.
+    /// Writes a boolean field as `true` or `false`.
     #[inline]
     pub fn bool(&mut self, name: &str, value: bool) {
         self.0.bool(name, value);
     }
 
-    /// A text field that may be missing.
+    /// Writes a string field if `value` is `Some`.
     #[inline]
     pub fn opt_str(&mut self, name: &str, value: Option<&str>) {
         if let Some(value) = value {
@@ -87,7 +88,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// An integer field that may be missing.
+    /// Writes an integer field if `value` is `Some`.
     #[inline]
     pub fn opt_int(&mut self, name: &str, value: Option<i64>) {
         if let Some(value) = value {
@@ -95,7 +96,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A boolean field that may be missing.
+    /// Writes a boolean field if `value` is `Some`.
     #[inline]
     pub fn opt_bool(&mut self, name: &str, value: Option<bool>) {
         if let Some(value) = value {

@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Write as _};
 
-/// The first bytes of data that is not a frame, at most 16.
+/// Up to 16 bytes from the start of data that is not a valid frame.
 ///
-/// They are shown in hex. If a known protocol starts with them, its name follows.
+/// `Display` prints them in hex, followed by the protocol's name if they match a known protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FirstBytes {
     bytes: [u8; SHOWN],
@@ -25,13 +25,13 @@ impl FirstBytes {
         &self.bytes[..usize::from(self.len)]
     }
 
-    /// Whether they are the frame with which a server of HTTP/2 begins.
+    /// Whether the bytes are the `SETTINGS` frame that an HTTP/2 server sends first.
     pub(crate) fn is_http2_settings(&self) -> bool {
         matches!(self.as_slice(), [0, 0, _, 4, 0, 0, 0, 0, ..])
     }
 
-    /// The name of the known protocol that starts with these bytes. It points to a wrong port, a proxy, or TLS where
-    /// none was expected.
+    /// Names the known protocol that starts with these bytes, if any. A match suggests a wrong port, a proxy,
+    /// or unexpected TLS.
     #[must_use]
     pub fn looks_like(&self) -> Option<&'static str> {
         let bytes = self.as_slice();

@@ -33,7 +33,7 @@ impl JsonError {
         self.found
     }
 
-    /// The stable identifier of the failure: `RMQ-T12`.
+    /// The stable error code: `RMQ-T12`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T12"

@@ -7,14 +7,15 @@ use crate::codec::error::JsonError;
 
 /// Converts the JSON of brokers and name servers to standard JSON.
 ///
-/// Their library writes maps with numbers or objects as keys without quotes, as in `{0:"10.0.0.1:10911"}` or
-/// `{{"brokerName":"a","queueId":0,"topic":"T"}:5}`. This function turns each such key into a string that contains its text,
-/// so that any JSON parser can read the result. The text of an object can then be parsed on its own. Standard JSON is
-/// returned unchanged and not copied.
+/// The servers' JSON library writes unquoted numbers and objects as map keys, as in `{0:"10.0.0.1:10911"}` or
+/// `{{"brokerName":"a","queueId":0,"topic":"T"}:5}`. This function turns each such key into a string that
+/// contains its text, so that any JSON parser can read the result. A key that was an object can then be
+/// parsed separately. Standard JSON is returned unchanged and not copied.
 ///
 /// # Errors
 ///
-/// The text is neither standard JSON nor this dialect, is not UTF-8, or nests more than 64 levels deep.
+/// Fails if the text is neither standard JSON nor this dialect, is not UTF-8, or nests more than 64 levels
+/// deep.
 ///
 /// # Examples
 ///

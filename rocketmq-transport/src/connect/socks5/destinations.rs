@@ -1,4 +1,4 @@
-//! Which peers a rule has.
+//! Patterns that select the peers to which a proxy rule applies.
 
 use std::{net::IpAddr, str::FromStr};
 
@@ -7,7 +7,9 @@ use ipnet::IpNet;
 use super::error::Socks5ConfigError;
 use crate::{config::text::trim, error::excerpt::Excerpt, io::peer::Peer};
 
-/// The peers of one rule of a [`Socks5Connector`](crate::Socks5Connector).
+/// A pattern that selects the peers for a [`Socks5Connector`](crate::Socks5Connector) rule.
+///
+/// Requires the `socks5` feature.
 ///
 /// | text | peers |
 /// |---|---|
@@ -17,7 +19,7 @@ use crate::{config::text::trim, error::excerpt::Excerpt, io::peer::Peer};
 /// | `broker.example.com` | those with this host name |
 /// | `*.example.com` | those whose host name ends in `.example.com` |
 ///
-/// Host names are not resolved, so a peer with a name is in no network.
+/// Host names are not resolved, so a peer given by name never matches a network.
 ///
 /// # Examples
 ///
@@ -38,12 +40,12 @@ enum Pattern {
     Network(IpNet),
     /// A host name in lower case.
     Host(Box<str>),
-    /// The end of host names in lower case, with the dot before it.
+    /// A lower-case domain suffix, including its leading dot.
     Domain(Box<str>),
 }
 
 impl Destinations {
-    /// Whether `peer` is one of them. Its port does not matter.
+    /// Whether `peer` matches the pattern. The port is ignored.
     #[must_use]
     pub fn contains(&self, peer: &Peer) -> bool {
         let host = peer.host();

@@ -1,4 +1,4 @@
-//! Errors of SOCKS5 proxies.
+//! SOCKS5 errors.
 
 use std::{io, time::Duration};
 
@@ -6,11 +6,13 @@ use tokio_socks::Error;
 
 use crate::{error::excerpt::ErrorChain, io::peer::Peer};
 
-/// Why the settings of a SOCKS5 proxy cannot be used.
+/// The error returned for invalid SOCKS5 settings.
+///
+/// Requires the `socks5` feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Socks5ConfigError {
-    /// The text of [`Destinations`](crate::Destinations) is invalid.
+    /// A [`Destinations`](crate::Destinations) pattern is invalid.
     #[error("{text:?} is neither *, a network such as 10.0.0.0/8, an IP address nor a host name")]
     Destinations {
         /// The text, as an [`Excerpt`](crate::Excerpt).
@@ -28,14 +30,16 @@ pub enum Socks5ConfigError {
 }
 
 impl Socks5ConfigError {
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"
     }
 }
 
-/// Why a SOCKS5 proxy has not connected to a peer.
+/// The error returned when connecting through a SOCKS5 proxy fails.
+///
+/// Requires the `socks5` feature.
 #[derive(Debug, thiserror::Error)]
 #[error("the SOCKS5 proxy {proxy} {kind}{detail}")]
 pub struct Socks5Error {
@@ -46,10 +50,12 @@ pub struct Socks5Error {
 }
 
 /// The kind of a [`Socks5Error`].
+///
+/// Requires the `socks5` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Socks5ErrorKind {
-    /// There is no connection to the proxy.
+    /// Connecting to the proxy failed.
     #[error("cannot be reached")]
     Unreachable,
     /// The proxy requires a user name and a password, and none are set.
@@ -58,10 +64,10 @@ pub enum Socks5ErrorKind {
     /// The proxy does not accept the user name or the password.
     #[error("does not accept the user name or the password")]
     WrongCredentials,
-    /// The proxy accepts neither a password nor connections without one.
+    /// The proxy supports neither password authentication nor unauthenticated connections.
     #[error("accepts no authentication by password")]
     AuthenticationNotSupported,
-    /// The proxy has failed, without a reason (reply 1).
+    /// The proxy reported an unspecified failure (reply 1).
     #[error("reports a general failure")]
     GeneralFailure,
     /// The rules of the proxy do not allow connections to the peer (reply 2).
@@ -73,25 +79,25 @@ pub enum Socks5ErrorKind {
     /// The proxy cannot reach the peer, or cannot resolve its name (reply 4).
     #[error("cannot reach the host of the peer")]
     HostUnreachable,
-    /// The peer has refused the connection of the proxy (reply 5).
+    /// The peer refused the proxy's connection (reply 5).
     #[error("was refused by the peer")]
     ConnectionRefused,
-    /// The packets of the proxy do not get as far as the peer (reply 6).
+    /// The TTL expired between the proxy and the peer (reply 6).
     #[error("cannot reach the peer before the TTL expires")]
     TtlExpired,
-    /// The proxy does not open connections for clients (reply 7).
+    /// The proxy does not support the `CONNECT` command (reply 7).
     #[error("does not support connections")]
     CommandNotSupported,
-    /// The proxy does not support names, or IPv4 or IPv6 addresses (reply 8).
+    /// The proxy does not support the peer's address type: host name, IPv4 or IPv6 (reply 8).
     #[error("does not support the kind of address of the peer")]
     AddressTypeNotSupported,
-    /// The proxy has responded with something else than SOCKS5.
+    /// The proxy's response is not valid SOCKS5.
     #[error("does not respond as a SOCKS5 proxy does")]
     NotSocks5,
     /// The proxy has closed the connection without a complete response, as OpenSSH does if it cannot reach the peer.
     #[error("has closed the connection, it may be unable to reach the peer")]
     Closed,
-    /// The proxy has not responded in time.
+    /// The proxy did not respond in time.
     #[error("did not respond in time")]
     TimedOut,
     /// The connection to the proxy has failed.
@@ -100,7 +106,7 @@ pub enum Socks5ErrorKind {
 }
 
 impl Socks5ErrorKind {
-    /// The stable identifier of the failure: `RMQ-T06`.
+    /// The stable error code: `RMQ-T06`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T06"
@@ -116,7 +122,7 @@ impl Socks5Error {
         Self::with_detail(proxy, Socks5ErrorKind::TimedOut, format!(": {} ms", after.as_millis()))
     }
 
-    /// An error of the library. `has_credentials` says whether the proxy was offered a password.
+    /// Converts a `tokio-socks` error. `has_credentials` says whether the proxy was offered a password.
     pub(super) fn new(proxy: &Peer, error: &Error, has_credentials: bool) -> Self {
         let detail = match error {
             Error::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => format!(": {error}"),
@@ -141,7 +147,7 @@ impl Socks5Error {
         &self.proxy
     }
 
-    /// The stable identifier of the failure: `RMQ-T06`.
+    /// The stable error code: `RMQ-T06`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T06"
@@ -163,7 +169,7 @@ fn kind_of(error: &Error, has_credentials: bool) -> Socks5ErrorKind {
         Error::TtlExpired => Socks5ErrorKind::TtlExpired,
         Error::CommandNotSupported => Socks5ErrorKind::CommandNotSupported,
         Error::AddressTypeNotSupported => Socks5ErrorKind::AddressTypeNotSupported,
-        // The library reports each response that it cannot read in another way.
+        // `tokio-socks` has a separate error for each kind of malformed response.
         _ => Socks5ErrorKind::NotSocks5,
     }
 }

@@ -5,9 +5,12 @@ use std::{fmt, str::FromStr};
 use super::error::Socks5ConfigError;
 use crate::{config::text::trim, io::peer::Peer};
 
-/// A SOCKS5 proxy, with a user name and a password if it requires them. Its `Debug` text has neither.
+/// A SOCKS5 proxy's address and optional credentials. `Debug` omits the credentials.
 ///
-/// It can be parsed from `host:port` or `user:password@host:port`. The user name has no colon then.
+/// Requires the `socks5` feature.
+///
+/// It can be parsed from `host:port` or `user:password@host:port`. In that form, the user name cannot contain
+/// a colon.
 ///
 /// # Examples
 ///
@@ -32,7 +35,7 @@ pub(super) struct Credentials {
 }
 
 impl Socks5Proxy {
-    /// A proxy without credentials.
+    /// Creates a proxy without credentials.
     #[must_use]
     pub const fn new(peer: Peer) -> Self {
         Self { peer, credentials: None }
@@ -42,7 +45,7 @@ impl Socks5Proxy {
     ///
     /// # Errors
     ///
-    /// One of them is empty or longer than 255 bytes.
+    /// Fails if either value is empty or longer than 255 bytes.
     pub fn credentials(
         self,
         user: impl Into<Box<str>>,
@@ -73,7 +76,7 @@ impl FromStr for Socks5Proxy {
 
     fn from_str(text: &str) -> Result<Self, Socks5ConfigError> {
         let text = trim(text);
-        // The password may have an @.
+        // The password may contain an @.
         let (credentials, address) = match text.rsplit_once('@') {
             Some((credentials, address)) => (Some(credentials), address),
             None => (None, text),

@@ -1,4 +1,4 @@
-//! The settings of TLS.
+//! TLS settings.
 
 use std::{
     fmt,
@@ -9,13 +9,16 @@ use rustls::pki_types::ServerName;
 
 use super::error::TlsConfigError;
 
-/// Which certificates a [`TlsConnector`](crate::TlsConnector) uses.
+/// The certificate settings for a [`TlsConnector`](crate::TlsConnector).
 ///
-/// All files are in PEM form. They are read when the connector is created, and again for each connection, so that renewed certificates need no
-/// restart. If a changed file cannot be used, or reading it takes longer than a second, a warning is logged and the previous certificates remain
-/// in use.
+/// Requires the `tls` feature.
 ///
-/// The cryptography is that of the process-wide default provider of rustls if the application has installed one, else that of ring.
+/// All files must be in PEM format. They are read when the connector is created, and again for each
+/// connection, so that renewed certificates need no restart. If a changed file cannot be used, or reading it
+/// takes longer than a second, a warning is logged and the previous certificates remain in use.
+///
+/// The connector uses the process-wide default rustls crypto provider if the application has installed one,
+/// and ring otherwise.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct TlsConfig {
@@ -24,7 +27,7 @@ pub struct TlsConfig {
     server_name: Option<String>,
 }
 
-/// The certificates of peers that are accepted.
+/// Which peer certificates to trust.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Trust {
     /// Those issued by the root certificates of the operating system.
@@ -50,25 +53,28 @@ impl fmt::Debug for CertificateFiles {
 }
 
 impl TlsConfig {
-    /// Accepts peers whose certificate is valid for their host name, and issued by a root certificate of the operating system.
+    /// Creates settings that accept a peer if its certificate is valid for its host name and chains to one of
+    /// the operating system's root certificates.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Replaces the root certificates of the operating system by those in a file.
+    /// Trusts the root certificates in `file` instead of the operating system's.
     pub fn root_certificates(mut self, file: impl Into<PathBuf>) -> Self {
         self.trust = Trust::File(file.into());
         self
     }
 
-    /// Sets the certificate of this client, for brokers that require one. `certificate` has the certificate, followed by those of its issuers
-    /// up to the root. `key` is its private key, without a password. Both can be in one file. X.509 version 1 is accepted.
+    /// Sets the client certificate, for brokers that require mutual TLS. `certificate` contains the
+    /// certificate followed by its issuer chain up to the root. `key` contains the unencrypted private key.
+    /// Both can be the same file. X.509 version 1 certificates are accepted.
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.client_certificate = Some(CertificateFiles { chain: certificate.into(), key: key.into() });
         self
     }
 
-    /// Sets the name that the certificates of all peers must have. Default: the host of each peer, which is an IP address for most brokers.
+    /// Sets the name against which every peer's certificate is verified. Default: the peer's host, which for
+    /// most brokers is an IP address.
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
         self
@@ -76,8 +82,9 @@ impl TlsConfig {
 
     /// Accepts every certificate. Use it for tests only: anybody on the network can then read and change all messages.
     ///
-    /// Brokers that have no certificate of their own make one at each start, which nobody can verify. Certificates of X.509 version 1
-    /// have no `subjectAltName`, and are accepted from peers only with this setting.
+    /// A broker without a configured certificate generates one at each start, which cannot be verified. X.509
+    /// version 1 certificates lack a `subjectAltName`, so peers that present one are also accepted only with
+    /// this setting.
     pub fn accept_any_certificate(mut self) -> Self {
         self.trust = Trust::Any;
         self

@@ -1,4 +1,4 @@
-//! Errors of the settings, and of rustls.
+//! TLS configuration errors, and the classification of rustls errors.
 
 use std::{io, net::SocketAddr, path::PathBuf};
 
@@ -7,7 +7,9 @@ use rustls::{AlertDescription, CertificateError, Error};
 use super::version_1;
 use crate::error::tls::{TlsError, TlsErrorKind};
 
-/// Why the settings of TLS cannot be used.
+/// The error returned for invalid TLS settings.
+///
+/// Requires the `tls` feature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsConfigError {
@@ -20,7 +22,7 @@ pub enum TlsConfigError {
         /// The error of the operating system, or a note that the value is not a path.
         reason: String,
     },
-    /// A file has no certificate in PEM form.
+    /// A file contains no PEM certificate.
     #[error("{} has no certificate in PEM form", file.display())]
     NoCertificate {
         /// The file.
@@ -34,13 +36,13 @@ pub enum TlsConfigError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A file has no private key in PEM form.
+    /// A file contains no PEM private key.
     #[error("{} has no private key in PEM form", file.display())]
     NoKey {
         /// The file.
         file: PathBuf,
     },
-    /// The private key has a password.
+    /// The private key is password-protected.
     #[error("the private key in {} has a password, which is not supported: `openssl pkey` writes it without one", file.display())]
     EncryptedKey {
         /// The file.
@@ -63,7 +65,7 @@ pub enum TlsConfigError {
     /// The operating system has no root certificates.
     #[error("no root certificates of the operating system were found{}{reason}", if reason.is_empty() { "" } else { ": " })]
     NoPlatformRoots {
-        /// The first error of the search. May be empty.
+        /// The first error encountered while loading them. May be empty.
         reason: String,
     },
     /// The server name is neither a host name nor an IP address.
@@ -81,7 +83,7 @@ pub enum TlsConfigError {
 }
 
 impl TlsConfigError {
-    /// The stable identifier of the failure: `RMQ-T11`.
+    /// The stable error code: `RMQ-T11`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         "RMQ-T11"
@@ -103,7 +105,8 @@ pub(super) fn failed_handshake(error: &io::Error, remote: Option<SocketAddr>) ->
     TlsError::new(kind, remote, error)
 }
 
-/// The error of a read, with the usual text if a slow server has refused the client's certificate after the dial.
+/// Converts a read error into the usual handshake error if a slow server rejected the client certificate
+/// after the dial had completed.
 #[cold]
 pub(super) fn name_late_refusal(error: io::Error) -> io::Error {
     let failure = failed_handshake(&error, None);

@@ -2,21 +2,22 @@
 
 use std::fmt;
 
-/// An admission limit in both dimensions.
+/// An admission limit on both the number of requests and their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// Requests at the same time.
+    /// The maximum number of concurrent requests.
     pub requests: u64,
-    /// Bytes retained at the same time: bodies, an upper bound of the encoded header, and a fixed overhead per request.
+    /// The maximum number of bytes held at once: bodies, an upper bound of the encoded header, and a fixed
+    /// overhead per request.
     pub bytes: u64,
 }
 
-/// What is in use of a limit.
+/// The current usage of a [`Limit`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Used {
-    /// Requests.
+    /// The number of requests in flight.
     pub requests: u64,
-    /// Retained bytes.
+    /// The number of bytes held.
     pub bytes: u64,
 }
 
@@ -36,7 +37,7 @@ pub enum Class {
     /// Everything else.
     #[default]
     Data,
-    /// Requests that the peer holds back on purpose; written among data.
+    /// Requests that the peer deliberately holds open. They have the same write priority as data requests.
     LongPoll,
 }
 
@@ -45,7 +46,7 @@ impl Class {
     pub(crate) const ALL: [Self; 3] = [Self::Control, Self::Data, Self::LongPoll];
 }
 
-/// The level of an admission limit.
+/// The scope to which an admission limit applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Level {
     /// All peers together.
@@ -56,12 +57,12 @@ pub enum Level {
     Class(Class),
 }
 
-/// The dimension of an admission limit.
+/// The quantity that an admission limit restricts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Dimension {
-    /// Requests at the same time.
+    /// The number of requests in flight.
     Requests,
-    /// Retained bytes.
+    /// The number of bytes held.
     Bytes,
 }
 
@@ -75,14 +76,14 @@ pub struct Refusal {
     pub dimension: Dimension,
     /// The limit.
     pub limit: u64,
-    /// What is in use of it.
+    /// The amount in use.
     pub in_use: u64,
-    /// What was requested, together with what was requested earlier and still waits.
+    /// The amount requested, including earlier requests that are still waiting.
     pub asked: u64,
 }
 
 impl Refusal {
-    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    /// The stable error code, which `docs/errors.md` explains.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         if self.asked > self.limit { "RMQ-T04" } else { "RMQ-T03" }
@@ -92,7 +93,7 @@ impl Refusal {
 /// Why a request was not admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AdmissionError {
-    /// The first limit without room, in the order class, peer, client, and requests before bytes.
+    /// The first limit without enough capacity, in the order class, peer, client, and requests before bytes.
     Saturated(Refusal),
     /// The first limit, in the same order, that the request alone exceeds. It is never queued.
     TooLarge(Refusal),
@@ -129,7 +130,7 @@ impl fmt::Display for Dimension {
     }
 }
 
-/// The limits of a tree. Those below the client are the same at every peer.
+/// The limits at each level. Every peer gets the same peer and class limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) client: Limit,

@@ -1,4 +1,4 @@
-//! A claim on the budget, returned by its drop.
+//! Admission permits, which release their capacity when dropped.
 
 use std::{fmt, mem, sync::Arc, task::Waker};
 
@@ -24,7 +24,7 @@ impl SharedLedger {
         }
     }
 
-    /// The same ledger, whose permits `gauges` follow.
+    /// Makes the ledger report its permits to `gauges`.
     #[cfg(feature = "metrics")]
     pub(super) fn with_gauges(self, gauges: UsageGauges) -> Self {
         Self { gauges, ..self }
@@ -35,7 +35,7 @@ impl SharedLedger {
         self.ledger.lock()
     }
 
-    /// Changes the ledger, and calls wakers when the lock is free.
+    /// Applies `change` under the lock, then calls the collected wakers after unlocking.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Ledger, &mut Wakers) -> T) -> T {
         let mut wakers = Wakers::default();
         let result = change(&mut self.lock(), &mut wakers);
@@ -44,7 +44,7 @@ impl SharedLedger {
     }
 }
 
-/// A claim on every level of the budget. Its drop returns it, exactly once.
+/// Capacity reserved under the admission limits. Dropping the permit releases the capacity.
 #[must_use]
 pub struct Permit {
     ledger: Arc<SharedLedger>,
@@ -98,12 +98,12 @@ impl fmt::Debug for Permit {
     }
 }
 
-/// Permits that are returned together, since each return takes the lock of the ledger.
+/// Permits that are released together, to lock the ledger only once.
 #[derive(Debug, Default)]
 pub(crate) struct PermitBatch(Option<Permit>);
 
 impl PermitBatch {
-    /// Adds `permit`. Permits that cannot be returned together are returned at once.
+    /// Adds `permit`. Permits that cannot be merged are released immediately.
     #[inline]
     pub(crate) fn add(&mut self, permit: Permit) {
         match &mut self.0 {
@@ -116,7 +116,7 @@ impl PermitBatch {
         }
     }
 
-    /// Returns the permits.
+    /// Releases the permits.
     pub(crate) fn release(&mut self) {
         self.0 = None;
     }

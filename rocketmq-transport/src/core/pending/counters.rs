@@ -1,14 +1,15 @@
 //! Counts of requests and responses.
 
-/// Responses and requests received from peers that completed nothing.
+/// Counts of received frames that were dropped or did not complete a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Requests sent by a peer that no handler has taken, or whose response did not fit into the limit for those that wait.
+    /// Peer-initiated requests that no handler accepted, or whose response was dropped because too many
+    /// responses were waiting to be written.
     pub dropped_peer_requests: u64,
-    /// Responses received after their request had ended, and still matched to it.
+    /// The number of responses that were matched to a request that had already timed out or been cancelled.
     pub late: u64,
-    /// Responses without a pending request or tombstone.
+    /// The number of responses that matched neither a pending nor a remembered request.
     pub unsolicited: u64,
 }
 

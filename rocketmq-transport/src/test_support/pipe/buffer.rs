@@ -11,13 +11,15 @@ use tokio::io::ReadBuf;
 use crate::core::sync::Mutex;
 
 /// The behaviour of a write after the pipe has accepted the allowed number of bytes.
+///
+/// Requires the `test-support` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AtLimit {
-    /// It waits.
+    /// The write waits.
     Wait,
-    /// It fails.
+    /// The write fails with this error kind.
     Fail(io::ErrorKind),
-    /// It panics.
+    /// The write panics.
     Panic,
 }
 
