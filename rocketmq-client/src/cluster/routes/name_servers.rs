@@ -39,7 +39,7 @@ pub(crate) struct NameServers {
 /// A server that a lookup queries.
 enum Source {
     NameServer(Peer),
-    /// A URL at this peer, for another list of name servers.
+    /// The HTTP server at this peer, which may return a newer name server list.
     Url(NameServerList, Peer),
 }
 
