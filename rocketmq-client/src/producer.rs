@@ -86,7 +86,7 @@ pub enum StartError {
     #[error(transparent)]
     Route(#[from] RouteError),
     /// The producer's `timeout` expired before the route of `topic` was found.
-    #[error("deadline expired while the route of {} was looked up", Excerpt::name(topic))]
+    #[error("deadline expired while the route of {} was being looked up", Excerpt::name(topic))]
     DeadlineExpired {
         /// The topic.
         topic: Arc<str>,

@@ -30,10 +30,10 @@ pub enum RecallError {
     #[error(transparent)]
     Route(RouteError),
     /// The producer's `timeout` expired before the topic's route was found.
-    #[error("deadline expired while the route was looked up")]
+    #[error("deadline expired while the route was being looked up")]
     DeadlineExpired,
     /// The broker that has stored the message is not in the route of its topic, or has no master.
-    #[error("the route of the topic has no master of broker {}", Excerpt::name(.0))]
+    #[error("the topic's route lists no master for broker {}", Excerpt::name(.0))]
     NoSuchBroker(String),
     /// The broker did not confirm the recall. Brokers older than 5.3.2 are not sent the request ([`OperationError::Unsupported`]). Status 16 means that the broker does not allow recalls, and status 604 that the message is already due.
     #[error("{} ({}){}", .0, .0.certainty(), hint(.0.error()))]

@@ -37,7 +37,7 @@ use crate::{
 ///
 /// A background task sends the message, whether this future is polled, kept or dropped. **That task needs a running runtime.** A current-thread runtime runs only inside `block_on`, so synchronous code must call [`flush`](Producer::flush) there, or use a runtime with a worker thread. If nobody awaits this future, a failure is still logged, and [`Producer::flush`] returns it.
 #[derive(Debug)]
-#[must_use = "the message is sent in any case, but only this future has its outcome"]
+#[must_use = "the message is sent in any case, but only this future reports its outcome"]
 pub struct PendingSend(BatchSlot);
 
 impl Future for PendingSend {

@@ -97,10 +97,10 @@ async fn a_key_without_a_queue_fails_only_its_own_message() {
     let broker = network.always("a:1", STORED);
     let builder = || network.producer();
     for (route, builder, reason) in [
-        (ONE_BROKER, builder().queue_selector(QueueSelector::JavaInteger), "not a whole number of 32 bits"),
-        (ONE_BROKER, builder().queue_selector(QueueSelector::JavaLong), "not a whole number of 64 bits"),
+        (ONE_BROKER, builder().queue_selector(QueueSelector::JavaInteger), "not a 32-bit integer"),
+        (ONE_BROKER, builder().queue_selector(QueueSelector::JavaLong), "not a 64-bit integer"),
         (ONE_BROKER, builder().select_queue(|_, queues| queues.len()), "index 2 for 2 queues"),
-        (ONE_BROKER, builder().select_queue(|key, _| panic!("{key}")), "the selector has panicked"),
+        (ONE_BROKER, builder().select_queue(|key, _| panic!("{key}")), "the selector panicked"),
         (HUGE, builder().select_queue(|_, _| 0), "more than 65535 queues"),
     ] {
         network.name_server(route);

@@ -142,7 +142,10 @@ async fn a_broker_that_is_down_is_queried_until_the_budget_ends_and_named() {
     );
     assert_eq!((failed.elapsed(), failed.budget()), (elapsed, 2_000 * MS));
     let text = failed.to_string();
-    assert!(text.contains("1 of 1 brokers did not say") && text.contains("brokers: a a:1 RMQ-T"), "{text}");
+    assert!(
+        text.contains("1 of 1 brokers could not be queried") && text.contains("brokers: a a:1 RMQ-T"),
+        "{text}"
+    );
 
     // The broker returns during the query.
     let resolving = tokio::spawn({
@@ -281,7 +284,7 @@ async fn an_invalid_query_is_refused_without_a_request() {
     let too_large = Message::new("orders", vec![0; 5 << 20]);
     let known = producer.send(too_large).await.unwrap_err();
     for (message, budget, code_id, text) in [
-        (UnknownMessage::from(&known), 1_000 * MS, "RMQ-C11", "no attempt is unknown"),
+        (UnknownMessage::from(&known), 1_000 * MS, "RMQ-C11", "no attempt has an unknown outcome"),
         (UnknownMessage::new("", "0A"), 1_000 * MS, "RMQ-C01", "the topic is blank"),
         (UnknownMessage::new("orders", " "), 1_000 * MS, "RMQ-C01", "the message id is blank"),
         (UnknownMessage::new("orders", "0A"), Duration::ZERO, "RMQ-C02", "deadline expired"),

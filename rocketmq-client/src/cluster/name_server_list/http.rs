@@ -31,7 +31,7 @@ pub(super) enum FetchError {
     TooLong,
     #[error("the response has no address")]
     Empty,
-    #[error("the response is no list of addresses")]
+    #[error("the response is not a list of addresses")]
     Invalid(#[source] PeerError),
 }
 

@@ -44,7 +44,7 @@ impl FromStr for ListUrl {
 
     fn from_str(text: &str) -> Result<Self, BuildError> {
         let invalid = |reason: &str| BuildError::NameServerUrl(reason.into());
-        let uri: Uri = unquote(text).parse().map_err(|_| invalid("it is no URL"))?;
+        let uri: Uri = unquote(text).parse().map_err(|_| invalid("it is not a valid URL"))?;
         match uri.scheme_str() {
             Some("http") => {}
             Some("https") => return Err(invalid("https is not supported")),
@@ -90,9 +90,9 @@ mod tests {
     #[test]
     fn an_invalid_url_has_a_reason_and_its_text_is_not_printed() {
         for (text, reason) in [
-            ("", "it is no URL"),
-            ("http://", "it is no URL"),
-            ("http://a b/secret", "it is no URL"),
+            ("", "it is not a valid URL"),
+            ("http://", "it is not a valid URL"),
+            ("http://a b/secret", "it is not a valid URL"),
             ("web:80", "it does not begin with http://"),
             ("web", "it does not begin with http://"),
             ("/path", "it does not begin with http://"),

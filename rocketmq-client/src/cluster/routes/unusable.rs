@@ -46,7 +46,7 @@ pub enum BrokerDefect {
         permission: i32,
     },
     /// The topic has no writable queue at the broker.
-    #[error("has no queue to write")]
+    #[error("has no writable queue")]
     NoQueue,
     /// The topic has a fixed queue order that omits the broker.
     #[error("is not in the topic's order of queues")]

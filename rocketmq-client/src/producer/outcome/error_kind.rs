@@ -65,10 +65,10 @@ pub enum SendErrorKind {
     #[error(transparent)]
     Unsupported(UnsupportedFeature),
     /// The task that was sending the message was dropped because its runtime shut down. The producer can still be used on another runtime.
-    #[error("the runtime that was sending it has ended")]
+    #[error("the runtime that was sending the message shut down")]
     Interrupted,
     /// This hedged attempt was cancelled because an earlier attempt finished first. Only attempts have this kind; no send fails with it. Unless the attempt's certainty is `NotSent`, the message may be stored twice.
-    #[error("an earlier attempt ended first")]
+    #[error("hedged attempt cancelled because an earlier attempt finished first")]
     Superseded,
 }
 

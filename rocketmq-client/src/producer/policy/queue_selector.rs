@@ -76,10 +76,10 @@ impl KeyRouting {
             Self::Selector(QueueSelector::JumpHash) => jump_hash(java_hash(key), route.selectable_queues()),
             Self::Selector(QueueSelector::JavaString) => java_hash(key),
             Self::Selector(QueueSelector::JavaInteger) => {
-                key.parse().map_err(|_| failure("the key is not a whole number of 32 bits"))?
+                key.parse().map_err(|_| failure("the key is not a 32-bit integer"))?
             }
             Self::Selector(QueueSelector::JavaLong) => {
-                long_hash(key.parse().map_err(|_| failure("the key is not a whole number of 64 bits"))?)
+                long_hash(key.parse().map_err(|_| failure("the key is not a 64-bit integer"))?)
             }
         };
         Ok(route.queue_of_hash(hash_code.unsigned_abs()))
@@ -89,8 +89,8 @@ impl KeyRouting {
 fn call(select: &SelectFunction, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
     let queues = route.queue_list().ok_or_else(|| failure("the topic has more than 65535 queues"))?;
     let index = catch_unwind(AssertUnwindSafe(|| select(key, queues)))
-        .map_err(|_| failure("the selector has panicked"))?;
-    let beyond = || failure(format!("the selector has returned index {index} for {} queues", queues.len()));
+        .map_err(|_| failure("the selector panicked"))?;
+    let beyond = || failure(format!("the selector returned index {index} for {} queues", queues.len()));
     queues.get(index).cloned().ok_or_else(beyond)
 }
 

@@ -134,7 +134,7 @@ pub enum ResolveErrorKind {
     BlankMessageId,
     /// The outcome of the send is known: see [`SendError::certainty`](crate::SendError::certainty). No broker was
     /// asked.
-    #[error("no attempt is unknown")]
+    #[error("no attempt has an unknown outcome")]
     NotUnknown,
     /// The budget was used up before a broker could be asked.
     #[error("deadline expired")]
@@ -146,7 +146,7 @@ pub enum ResolveErrorKind {
     #[error("{}", .0.kind())]
     Route(RouteError),
     /// Some brokers could not be queried, and the others did not find the message.
-    #[error("{} of {} brokers did not say", failures.len(), failures.len() + not_found.len())]
+    #[error("{} of {} brokers could not be queried", failures.len(), failures.len() + not_found.len())]
     Unanswered {
         /// The brokers whose queries failed, in order of failure.
         failures: Vec<PeerFailure>,
