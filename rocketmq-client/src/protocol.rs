@@ -1,6 +1,8 @@
 //! The protocol of brokers and name servers: codes, typed headers and bodies.
 //!
-//! An operation has one file, with its request and its response. Both can be written and read.
+//! Each operation has one file, which defines its request and its response. Where the embedded broker serves
+//! the operation, both can be encoded and decoded. Names in parentheses refer to Apache RocketMQ's Java
+//! source.
 
 pub(crate) mod admin;
 pub(crate) mod code;

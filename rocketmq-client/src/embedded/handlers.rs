@@ -1,4 +1,4 @@
-//! The handler of each operation, by request code.
+//! Dispatching requests to their handlers by request code.
 
 mod ack;
 mod clients;
@@ -47,8 +47,8 @@ impl ServerHandler {
         Self { state, role, connections: Mutex::default() }
     }
 
-    /// Completes when the client at `remote` has closed its side of the connection. Its held requests end
-    /// then: they would keep our side open, and a client that shuts down waits for that to close.
+    /// Completes when the client at `remote` has closed its side of the connection. Its long polls must
+    /// complete then, or they would keep our side open, and a client that shuts down waits for that to close.
     async fn client_closed(&self, remote: SocketAddr) {
         let client = self.connections.lock().get(&remote).cloned();
         if let Some(client) = client {
@@ -62,7 +62,7 @@ impl ServerHandler {
             code::GET_ROUTEINFO_BY_TOPIC => routes::topic_route(&self.state, nodes, request),
             code::GET_BROKER_CLUSTER_INFO => Ok(routes::cluster_info(nodes, &self.state.stopped)),
             code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Ok(routes::topic_list(&self.state)),
-            // Routes follow from the topics that the brokers have.
+            // Nothing to delete: routes are derived from the brokers' topics.
             code::DELETE_TOPIC_IN_NAMESRV => Ok(response::success((), "")),
             _ => Err(unsupported(request)),
         }
@@ -122,7 +122,7 @@ impl ServerHandler {
             code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::update_group(broker, request),
             code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => Ok(groups::all_groups(broker)),
             code::GET_CONSUMER_CONNECTION_LIST => groups::connections(broker, request),
-            // Members ask this to learn whether their group is set to POP, and warn if a broker does not tell.
+            // Members ask this to learn whether their group is set to POP, and warn if the request fails.
             code::QUERY_ASSIGNMENT => Ok(response::success((), r#"{"messageQueueAssignments":[]}"#)),
             code::GET_PRODUCER_CONNECTION_LIST => groups::producer_connections(broker, request),
             code::GET_CONSUME_STATS => groups::consume_stats(broker, request),
@@ -190,7 +190,7 @@ const fn is_about_clients(code: Code) -> bool {
     matches!(code, code::HEART_BEAT | code::UNREGISTER_CLIENT)
 }
 
-/// Whether a replica serves requests with this code. It has the messages of its master, and changes nothing.
+/// Whether a replica serves requests with this code. A replica reads its master's messages, and never writes.
 const fn is_served_by_replicas(code: Code) -> bool {
     matches!(
         code,
@@ -213,7 +213,7 @@ fn nodes(state: &ClusterState) -> Result<&[BrokerNode], RequestRefusal> {
     state.nodes.get().map(Vec::as_slice).ok_or_else(starting)
 }
 
-/// The embedded broker is no release of Apache's, and keeps no statistics.
+/// The embedded broker is not an Apache release, and keeps no statistics.
 fn runtime_info() -> Response {
     response::success((), r#"{"table":{"brokerVersionDesc":"embedded"}}"#)
 }

@@ -64,7 +64,7 @@ pub(crate) struct ClusterState {
     pub(crate) max_message_bytes: usize,
     /// Checks every request to a broker. Without it, every request is allowed.
     pub(crate) access: Option<AccessControl>,
-    /// Cancelled at the close, which ends the wait of held requests.
+    /// Cancelled when the broker closes, which completes all long polls.
     pub(crate) closing: CancellationToken,
 }
 

@@ -1,4 +1,4 @@
-//! Operations on the cluster, its topics and its index of messages.
+//! Admin operations on the cluster, topics, groups and the message index.
 
 pub(crate) mod broker_config;
 pub(crate) mod cluster_info;

@@ -34,7 +34,7 @@ pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
 pub(crate) const HEART_BEAT: Code = Code(34);
 /// Unregisters a group of a client.
 pub(crate) const UNREGISTER_CLIENT: Code = Code(35);
-/// Copies a message to the retry topic of a consumer group, or to its dead letters.
+/// Copies a message to the retry topic of a consumer group, or to its dead-letter queue.
 pub(crate) const CONSUMER_SEND_MSG_BACK: Code = Code(36);
 /// Commits a half message, or rolls it back.
 pub(crate) const END_TRANSACTION: Code = Code(37);
@@ -46,17 +46,17 @@ pub(crate) const CHECK_TRANSACTION_STATE: Code = Code(39);
 pub(crate) const NOTIFY_CONSUMER_IDS_CHANGED: Code = Code(40);
 /// Locks queues for one client of a consumer group.
 pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
-/// Releases such locks.
+/// Releases queue locks.
 pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
-/// Checks whether the broker can read a filter.
+/// Checks whether the broker supports a filter.
 pub(crate) const CHECK_CLIENT_CONFIG: Code = Code(46);
 /// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.
 pub(crate) const RESET_CONSUMER_CLIENT_OFFSET: Code = Code(220);
-/// Returns the offsets that a member of a consumer group has. Brokers send it.
+/// Returns a group member's current offsets. Brokers send it.
 pub(crate) const GET_CONSUMER_STATUS_FROM_CLIENT: Code = Code(221);
-/// Returns the state of a member of a consumer group. Brokers pass it on.
+/// Returns the state of a member of a consumer group. Brokers forward it to the member.
 pub(crate) const GET_CONSUMER_RUNNING_INFO: Code = Code(307);
-/// Has a member of a consumer group process one message. Brokers pass it on.
+/// Makes a group member process one message. Brokers forward it to the member.
 pub(crate) const CONSUME_MESSAGE_DIRECTLY: Code = Code(309);
 /// Returns the version and the statistics of a broker.
 pub(crate) const GET_BROKER_RUNTIME_INFO: Code = Code(28);
@@ -87,9 +87,10 @@ pub(crate) const GET_PRODUCER_CONNECTION_LIST: Code = Code(204);
 pub(crate) const GET_SUBSCRIPTIONGROUP_CONFIG: Code = Code(352);
 /// Returns the queues that the broker assigns to a member, and their mode (since 5.0).
 pub(crate) const QUERY_ASSIGNMENT: Code = Code(400);
-/// Passes the reply to a request on to the client of the requester, and stores it. The field names are long.
+/// Forwards a reply to the requesting client, and stores it. The field names are long.
 pub(crate) const SEND_REPLY_MESSAGE: Code = Code(324);
-/// Passes the reply to a request on to the client of the requester, and stores it. The field names have one letter each. Clients send this one.
+/// Forwards a reply to the requesting client, and stores it. The field names have one letter each. Clients
+/// send this one.
 pub(crate) const SEND_REPLY_MESSAGE_V2: Code = Code(325);
 /// Delivers the reply to a request. Brokers send it.
 pub(crate) const PUSH_REPLY_MESSAGE_TO_CLIENT: Code = Code(326);
@@ -130,13 +131,13 @@ pub(crate) const TOPIC_NOT_EXIST: Code = Code(17);
 pub(crate) const PULL_NOT_FOUND: Code = Code(19);
 /// None of the messages that were examined passes the filter. Continue at the returned offset.
 pub(crate) const PULL_RETRY_IMMEDIATELY: Code = Code(20);
-/// The queue does not have the offset, or the offset of the group was reset. Continue at the returned one.
+/// The offset is out of range, or the group's offset was reset. Continue at the returned offset.
 pub(crate) const PULL_OFFSET_MOVED: Code = Code(21);
 /// No message has the requested key.
 pub(crate) const QUERY_NOT_FOUND: Code = Code(22);
 /// The filter of a consumer cannot be parsed.
 pub(crate) const SUBSCRIPTION_PARSE_FAILED: Code = Code(23);
-/// The broker does not have the consumer group, and does not create groups by itself.
+/// The consumer group does not exist, and the broker does not auto-create groups.
 pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
 /// A parameter is invalid (since 5.3.2).
 pub(crate) const INVALID_PARAMETER: Code = Code(29);
@@ -145,9 +146,9 @@ pub(crate) const CONSUMER_NOT_ONLINE: Code = Code(206);
 /// A member has not responded to a request that the broker has passed on.
 #[cfg(feature = "cli")]
 pub(crate) const CONSUME_MSG_TIMEOUT: Code = Code(207);
-/// The queue does not have the message that is acked.
+/// The acked offset is outside the queue.
 pub(crate) const NO_MESSAGE: Code = Code(208);
-/// The broker holds too many requests for messages already.
+/// The broker is already holding too many long polls.
 pub(crate) const POLLING_FULL: Code = Code(209);
 /// No message arrived while the broker held the request.
 pub(crate) const POLLING_TIMEOUT: Code = Code(210);
@@ -157,5 +158,5 @@ pub(crate) const FLOW_CONTROL: Code = Code(215);
 pub(crate) const NOT_LEADER_FOR_QUEUE: Code = Code(501);
 /// The operation is not allowed for this type of message.
 pub(crate) const ILLEGAL_OPERATION: Code = Code(604);
-/// The broker has its maximum number of lite topics.
+/// The broker has reached its maximum number of lite topics.
 pub(crate) const LMQ_QUOTA_EXCEEDED: Code = Code(2017);

@@ -22,7 +22,7 @@ pub(crate) struct Heartbeat {
     pub(crate) producer_data_set: Vec<ProducerData>,
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub(crate) consumer_data_set: Vec<ConsumerData>,
-    /// 0 and false: the heartbeat has all subscriptions, and does not refer to an earlier one.
+    /// 0 and false: the heartbeat contains all subscriptions, and does not refer to an earlier one.
     #[serde(default, deserialize_with = "number")]
     pub(crate) heartbeat_fingerprint: i32,
     #[serde(default)]
@@ -115,7 +115,8 @@ pub(crate) struct SubscriptionData {
 }
 
 impl SubscriptionData {
-    /// A subscription of the lowest version. It replaces no other one at a broker, and that of any Java or Go consumer replaces it.
+    /// Creates a subscription with the lowest version. It never replaces another subscription on the broker,
+    /// while any Java or Go consumer's subscription replaces it.
     pub(crate) fn new(topic: String, expression_type: &str, expression: &str) -> Self {
         let tags_set: Vec<String> = match (expression_type, expression) {
             ("TAG", tags) if tags != "*" => tags_of(tags).map(str::to_owned).collect(),
@@ -193,7 +194,7 @@ pub(crate) fn tags_of(expression: &str) -> impl Iterator<Item = &str> {
     expression.split("||").map(|tag| tag.trim_matches(|it| it <= ' ')).filter(|tag| !tag.is_empty())
 }
 
-/// The language and the terms of a filter. The order of tags and the blanks around them do not count.
+/// Normalizes a filter for comparison, ignoring the order of tags and the spaces around them.
 pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, BTreeSet<&'a str>) {
     match (language, expression.trim()) {
         ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),

@@ -1,4 +1,4 @@
-//! Bodies in JSON.
+//! Encoding and decoding JSON bodies.
 
 use std::{error::Error, sync::Arc};
 

@@ -21,17 +21,20 @@ use crate::{
 pub(crate) trait Operation: Header + Sized {
     /// The request code.
     const CODE: Code;
-    /// What a server needs for it. [`call`] does not send it to an older one: before 4.9.1, brokers ignore requests that they do not know.
+    /// The server feature that the operation requires. [`call`] does not send the request to a server that
+    /// lacks it: before 4.9.1, brokers ignore requests that they do not know.
     const FEATURE: Option<&'static Feature> = None;
     /// The content of a response that reports success.
     type Response;
 
-    /// Reads `response`. `None` if its status is not one of success.
+    /// Reads `response`. `None` if its status does not indicate success.
     ///
-    /// It is `#[inline]` for the JSON bodies of administration, so that only the programs that use them compile their parsers.
+    /// Admin operations with JSON bodies mark this `#[inline]`, so that their parsers are only compiled into
+    /// programs that use them.
     fn decode_response(response: &Command) -> Option<Self::Response>;
 
-    /// The request that [`call`] sends instead, once, without a body, if `response` is a refusal of this form of it. Default: none.
+    /// A fallback request for when `response` rejects this form of the request. [`call`] sends it once,
+    /// without a body. Default: none.
     fn alternative(&self, _response: &Command) -> Option<Self> {
         None
     }
@@ -90,9 +93,10 @@ pub(crate) fn exchange<'a>(
     boxed(transport.call_with_resend(peer, request, options))
 }
 
-/// The version of the broker or proxy at `peer`, for a request with `options`. The error is never `Unknown`.
+/// The version of the broker or proxy at `peer`, for a request with `options`. An error's certainty is never
+/// `Unknown`.
 ///
-/// A connection without a response so far gets a [`probe_request`].
+/// If the connection has not received a response yet, this sends a [`probe_request`] to learn the version.
 pub(crate) fn server_version<'a>(
     transport: &'a Transport,
     peer: &'a Peer,
@@ -109,12 +113,14 @@ pub(crate) fn probe_request() -> Request<'static> {
     Request { code: code::HEART_BEAT, header: &(), body }
 }
 
-/// Whether Apache's proxy has sent `response`. It adds a field to all responses that a broker adds only to those of sends.
+/// Whether `response` comes from Apache's proxy. The proxy adds `TRACE_ON` to every response, while brokers
+/// only add it to send responses.
 pub(crate) fn is_from_proxy(response: &Command) -> bool {
     response.field(TRACE_ON).is_some()
 }
 
-/// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late` gets a handle to that.
+/// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late`
+/// gets a handle to the late response.
 pub(crate) async fn call_keeping_late(
     transport: &Transport,
     peer: &Peer,

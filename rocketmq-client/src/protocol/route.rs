@@ -128,7 +128,7 @@ impl TopicRoute {
 
 impl JsonBody for TopicRoute {}
 
-/// The topic whose settings brokers use for a topic that they create for its first message (`TopicValidator`).
+/// The template topic from which brokers auto-create a topic for its first message (`TopicValidator`).
 pub(crate) const DEFAULT_TOPIC: &str = "TBW102";
 /// The maximum number of queues of such a topic at one broker.
 pub(crate) const DEFAULT_TOPIC_QUEUES: u32 = 4;

@@ -14,7 +14,7 @@ pub(crate) struct QueueMapping {
     pub(crate) total_queues: i64,
     /// Increases with each move of a queue.
     pub(crate) epoch: i64,
-    /// The queues that the broker has, and their numbers in its own store. Requests have the number in the topic.
+    /// Maps the logical ids of this broker's queues to their physical ids. Requests use the logical id.
     #[serde(deserialize_with = "null_as_default")]
     pub(crate) curr_id_map: BTreeMap<i64, i64>,
 }
@@ -22,8 +22,8 @@ pub(crate) struct QueueMapping {
 /// The mappings of a static topic by the name of the broker. Empty for other topics.
 pub(crate) type QueueMappings = BTreeMap<String, QueueMapping>;
 
-/// The queues of a static topic, each with the broker that has it now. While a queue moves, two brokers may claim it. Then the later
-/// epoch counts.
+/// The queues of a static topic, each with the broker that currently owns it. While a queue moves, two
+/// brokers may claim it. Then the later epoch wins.
 pub(crate) fn static_queues(mappings: &QueueMappings) -> BTreeMap<u32, &str> {
     let mut queues: BTreeMap<u32, (i64, &str)> = BTreeMap::new();
     for (broker, mapping) in mappings {

@@ -1,4 +1,5 @@
-//! The meaning of statuses other than success.
+//! Classifying error statuses: whether the request may have taken effect, and whether another broker may
+//! accept it.
 
 use rocketmq_transport::{Certainty, Code};
 
@@ -8,13 +9,14 @@ use crate::error::operation::OperationError;
 /// The meaning of a status other than success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StatusClass {
-    /// This broker did not take the request. Another one may take it.
+    /// This broker did not accept the request, but another broker may.
     Unavailable,
-    /// The same, because the broker is not, or no longer, responsible: the route may be outdated.
+    /// Like `Unavailable`, but because this broker is not responsible for the request. The route may be
+    /// stale.
     Misdirected,
-    /// This broker takes no request of this kind until one of its settings is changed. Another one may take it.
+    /// This broker's configuration disables this kind of request. Another broker may accept it.
     Disabled,
-    /// No broker will take the request.
+    /// No broker will accept the request.
     Rejected,
     /// The broker may have carried out the request.
     Unknown,
@@ -44,7 +46,8 @@ impl StatusClass {
     }
 }
 
-/// Whether a repetition fails as well: the peer rejects the request itself, or no connection succeeds until a setting is changed.
+/// Whether a retry would fail too: the peer rejects the request itself, or no connection succeeds until a
+/// setting is changed.
 pub(crate) fn is_rejection(error: &OperationError) -> bool {
     match error {
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark) == StatusClass::Rejected,
@@ -52,8 +55,8 @@ pub(crate) fn is_rejection(error: &OperationError) -> bool {
     }
 }
 
-/// Whether a remark is that of access control, which precedes each operation. Brokers since 5.3 have the status `NO_PERMISSION` for it.
-/// Older brokers and the proxy report it as any other exception.
+/// Whether `remark` comes from access control, which runs before any operation. Brokers since 5.3 use the
+/// `NO_PERMISSION` status. Older brokers and the proxy report a generic exception.
 pub(crate) fn is_access_refusal(remark: &str) -> bool {
     let is_unusable_user =
         remark.starts_with("User:") && ["not found.", "is disabled."].iter().any(|end| remark.ends_with(end));
@@ -85,7 +88,7 @@ pub(crate) fn smaller_batch(code: Code, remark: &str, bytes: usize) -> Option<us
     rest.split_once('B')?.0.parse().ok().filter(|limit| *limit < bytes)
 }
 
-/// A row of the table of statuses. If several rows match, the first one counts.
+/// A row of the table of statuses. If several rows match, the first one wins.
 struct Row {
     code: Code,
     /// Text that the remark must contain.
@@ -97,8 +100,9 @@ const fn row(code: Code, remark: &'static str, class: StatusClass) -> Row {
     Row { code, remark, class }
 }
 
-/// Every status with a known meaning. After any other one the broker may have carried out the request. `docs/maintainers/protocol.md` lists
-/// all responses to a send, also those that can come after the append.
+/// Every status with a known meaning. After any other status, the broker may have carried out the request.
+/// `docs/maintainers/protocol.md` lists all responses to a send, including those that can occur after the
+/// message is appended.
 const CLASSES: &[Row] = &[
     row(Code::SYSTEM_BUSY, "", StatusClass::Unavailable),
     row(code::FLOW_CONTROL, "", StatusClass::Unavailable),
@@ -133,7 +137,7 @@ const CLASSES: &[Row] = &[
     row(Code::SYSTEM_ERROR, "push reply message fail, channel of", StatusClass::Misdirected),
     // Brokers before 5.3.2: the topic has fewer queues now.
     row(Code::SYSTEM_ERROR, NO_SUCH_QUEUE, StatusClass::Misdirected),
-    // The filter is not one by tag.
+    // The broker only supports tag filters.
     row(Code::SYSTEM_ERROR, "does not support consumer", StatusClass::Rejected),
     row(Code::SYSTEM_ERROR, POP_IS_OFF, StatusClass::Rejected),
     row(Code::REQUEST_CODE_NOT_SUPPORTED, "", StatusClass::Rejected),
@@ -151,7 +155,7 @@ const CLASSES: &[Row] = &[
 
 /// In the remark of version 5 about a batch that exceeds `maxMessageSize` (`MessageExtEncoder`).
 pub(crate) const BATCH_TOO_LARGE: &str = "RuntimeException: message body size exceeded";
-/// The same with DLedger (`DLedgerCommitLog`).
+/// The equivalent of [`BATCH_TOO_LARGE`] with DLedger (`DLedgerCommitLog`).
 const DLEDGER_TOO_LARGE: &str = "RuntimeException: message size exceeded";
 /// In the remark of a broker that needs another setting to serve POP (`PopMessageProcessor`).
 pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";

@@ -36,7 +36,8 @@ pub(super) fn ack_message(broker: BrokerContext<'_>, request: &Command) -> Resul
     Ok(success((), ""))
 }
 
-/// Acks an ordered message, and commits the offset at which the group continues. Refused if the last delivery does not have the message.
+/// Acks an ordered message, and commits the offset at which the group continues. Refused if the last delivery
+/// does not include the message.
 fn ack_in_order(
     broker: BrokerContext<'_>,
     queue: &GroupQueue,
@@ -75,7 +76,7 @@ pub(super) fn ack_batch(broker: BrokerContext<'_>, request: &Command) -> Result<
     Ok(success((), ""))
 }
 
-/// Hides a message for another time, which begins now. Its handle is replaced. An ordered message keeps the time of its delivery.
+/// Restarts a message's invisible time, and replaces its handle. An ordered message keeps its delivery time.
 pub(super) fn change_invisible_time(
     broker: BrokerContext<'_>,
     request: &Command,

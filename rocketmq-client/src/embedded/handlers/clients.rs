@@ -86,8 +86,8 @@ pub(super) fn consumer_list(
     Ok(success((), ConsumerList { consumer_id_list: clients }.to_json()))
 }
 
-/// Notifies the members of each group that it has changed, so that they divide the queues anew at once. Without a
-/// notification they check every 20 s, so one that is not delivered is not repeated.
+/// Notifies the members of each group that it has changed, so that they rebalance immediately. Without a
+/// notification they check every 20 s, so a lost notification is not retried.
 pub(super) fn notify_members(changed: &[ChangedGroup]) {
     for ChangedGroup { group, members } in changed {
         let header = ConsumerGroup { group: group.into() };

@@ -33,7 +33,7 @@ impl BrokerContext<'_> {
         GroupQueue { broker, group: group.to_owned(), topic: topic.to_owned(), queue_id }
     }
 
-    /// A queue as bodies name it.
+    /// A queue's name in JSON bodies.
     pub(super) fn queue_name(self, queue: QueueKey<'_>) -> QueueName {
         QueueName {
             broker_name: self.node.name.as_ref().into(),
@@ -53,7 +53,7 @@ impl BrokerContext<'_> {
         self.state.committed_offsets.remove(self.index, &matches);
     }
 
-    /// The same for the POP deliveries alone.
+    /// Like [`forget`](Self::forget), but only removes POP deliveries.
     pub(super) fn forget_deliveries(self, matches: impl Fn(&str, &str) -> bool) {
         let of_queue = |queue: &GroupQueue| queue.broker == self.index && matches(&queue.group, &queue.topic);
         self.state.deliveries.remove(of_queue);
@@ -68,8 +68,8 @@ impl BrokerContext<'_> {
         })
     }
 
-    /// The settings of the topic of `queue`; refused if `group` cannot read the topic, or it has no such queue. `verb` is
-    /// the word of real brokers for the operation.
+    /// The settings of the topic of `queue`; refused if `group` cannot read the topic, or it has no such
+    /// queue. `verb` is what real brokers call the operation in their remarks.
     pub(super) fn readable_topic(
         self,
         group: &str,

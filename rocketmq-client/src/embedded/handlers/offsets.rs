@@ -58,7 +58,7 @@ pub(super) fn earliest_store_time(
     Ok(success(EarliestTime { timestamp: times.map_or(-1, |(first, _)| first) }, ""))
 }
 
-/// The offset that a group has committed for a queue, or by acks.
+/// The offset that a group has committed for a queue, or has reached through POP acks.
 pub(super) fn committed_offset(
     broker: BrokerContext<'_>,
     request: &Command,
@@ -92,7 +92,8 @@ pub(super) fn commit_offset(
     })
 }
 
-/// Moves a group in all readable queues of a topic. The next pull or POP of each queue is told, as by brokers since 5.2.
+/// Resets a group's offsets in all of a topic's readable queues. As in brokers since 5.2, each queue's next
+/// pull or POP learns of the reset.
 pub(super) fn reset_offsets(
     broker: BrokerContext<'_>,
     request: &Command,

@@ -1,4 +1,4 @@
-//! Receiving messages for a consumer group, with a wait for messages that have not arrived yet.
+//! Serving POP requests, with long polling.
 
 use std::{future::Future, pin::pin, time::Duration};
 
@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// Messages that the group has not received yet, or not acked in time. Without one the request is held as long as it
-/// allows, or until its client has gone.
+/// Returns messages that the group has not received yet, or did not ack in time. If there are none, holds the
+/// request until its poll time expires or the client disconnects.
 pub(super) async fn pop_message(
     broker: BrokerContext<'_>,
     request: &Command,
@@ -102,8 +102,8 @@ impl<'a> GroupPop<'a> {
         Ok(Self { broker, request, max_messages, filter, queues, retries })
     }
 
-    /// Delivers messages of the retry topic first, then those of the queues. Each delivery begins with another queue. Ordered messages are not
-    /// in the retry topic.
+    /// Delivers messages of the retry topic first, then those of the queues. Each delivery starts at a
+    /// different queue. Ordered messages are not in the retry topic.
     fn read(&self) -> Result<PopResponse, RequestRefusal> {
         // Reading may have been turned off while the request was held.
         self.broker.readable_topic(&self.request.group, self.queues[0].key(), "peeking")?;
@@ -126,7 +126,7 @@ impl<'a> GroupPop<'a> {
             if room == 0 || body.len() >= MAX_BYTES {
                 break;
             }
-            // The committed offset is that of a reset already.
+            // A reset has already moved the committed offset, so just clear its pending flag.
             self.broker.state.committed_offsets.take_reset(&queue.group, queue.key());
             let (start_offset, scan) = match self.request.order {
                 true => self.deliver_in_order(queue, delivery, room, &mut response.order_counts)?,
@@ -168,7 +168,8 @@ impl<'a> GroupPop<'a> {
         Ok((start_offset, scan))
     }
 
-    /// The same for ordered messages. There are none if the queue is blocked. Adds the numbers of earlier deliveries to `counts`.
+    /// Like [`deliver`](Self::deliver), for ordered messages. Delivers nothing if the queue is blocked. Adds
+    /// the numbers of earlier deliveries to `counts`.
     fn deliver_in_order(
         &self,
         queue: &GroupQueue,
@@ -214,7 +215,8 @@ impl<'a> GroupPop<'a> {
         }
     }
 
-    /// A message as the response has it. One from a retry topic gets the topic that the group reads, and its handle.
+    /// Converts a message to its record in the response. A message from a retry topic gets its original topic
+    /// and its handle.
     fn record(
         &self,
         queue: &GroupQueue,
@@ -239,7 +241,8 @@ impl<'a> GroupPop<'a> {
         let mut with_handle = String::new();
         properties::push(&mut with_handle, properties::POP_CK, [&*handle.to_string()]);
         with_handle.push_str(&record.properties);
-        // Without room for its handle, the message keeps the retry topic, as at brokers before 5.1.
+        // If the handle does not fit in the properties, the message keeps the retry topic, as at brokers
+        // before 5.1.
         if i16::try_from(with_handle.len()).is_ok() {
             record.properties = with_handle;
             record.topic = self.request.topic.to_string();
@@ -284,7 +287,7 @@ async fn until_free(free_at: Option<Instant>) -> Option<()> {
     Some(())
 }
 
-/// The limit of brokers for one response.
+/// Real brokers' limit on the messages in one response.
 const MAX_MESSAGES: usize = 32;
-/// No further queue is read for a response of this length. One more message always fits the frame.
+/// Once a response reaches this size, no further queue is read. One more message always fits in the frame.
 const MAX_BYTES: usize = 256 << 10;

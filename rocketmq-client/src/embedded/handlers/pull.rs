@@ -1,4 +1,4 @@
-//! Reading a queue from an offset on, with a wait for messages that have not arrived yet.
+//! Serving pull requests, with long polling.
 
 use std::{future::Future, pin::pin, time::Duration};
 
@@ -28,8 +28,8 @@ use crate::{
     },
 };
 
-/// The messages of a queue from an offset on. At the end of the queue the request is held as long as
-/// it allows, or until its client has gone.
+/// Returns a queue's messages starting at an offset. At the end of the queue, holds the request until its
+/// poll time expires or the client disconnects.
 pub(super) async fn pull_message(
     broker: BrokerContext<'_>,
     request: &Command,
@@ -171,10 +171,10 @@ impl QueuePull<'_> {
                 () = self.broker.state.closing.cancelled() => break,
             }
         }
-        // With the offset after the messages that did not match, so that the next pull skips them.
+        // Return the offset after the messages that did not match, so that the next pull skips them.
         unmatched.unwrap_or_else(|| self.read(offset))
     }
 }
 
-/// The limit of brokers for one response from memory.
+/// Real brokers' limit on the messages in one response served from memory.
 const MAX_MESSAGES: usize = 32;

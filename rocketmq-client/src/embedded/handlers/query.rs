@@ -1,4 +1,4 @@
-//! Operations that find single messages: by key, and by the id from the broker.
+//! Operations that find single messages: by key, and by broker-assigned id.
 
 use rocketmq_transport::{Code, Command, Response};
 

@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// Stores the reply of the client at `born_host`, and passes it on to the client of the requester. A real broker waits until that client
-/// has confirmed it.
+/// Stores the reply of the client at `born_host`, and forwards it to the requesting client. A real broker
+/// waits until that client has confirmed it.
 pub(super) fn send_reply(
     broker: BrokerContext<'_>,
     request: &Command,

@@ -102,7 +102,8 @@ fn stored(
     success(header, "")
 }
 
-/// The topic in which the message is stored. One for a retry topic becomes a dead letter if it has more retries than the request allows.
+/// The topic in which the message is stored. A message for a retry topic becomes a dead letter if it has more
+/// retries than the request allows.
 fn topic(header: &mut SendRequest<'_>, request: &Command) -> Result<TopicName, RequestRefusal> {
     let Some(group) = header.topic.strip_prefix(RETRY_PREFIX) else { return TopicName::new(&header.topic) };
     let max_retries = request.field(SendCopy::MAX_RETRIES).and_then(|value| value.parse().ok());
@@ -142,8 +143,8 @@ fn content(header: &SendRequest<'_>, born_host: SocketAddr, entry: BatchEntry) -
     }
 }
 
-/// The properties of a message. A request gets the cluster, from which the topic for its reply follows; a real broker adds it to every
-/// message.
+/// The properties of a message. A request gets the cluster, which determines its reply topic; a real broker
+/// adds it to every message.
 fn stored_properties(header: &SendRequest<'_>) -> String {
     // Brokers read this one and do not store it.
     let is_stored = |entry: &&str| *entry != properties::WAIT_FOR_STORE;
@@ -234,7 +235,7 @@ fn check_message(
     Ok(())
 }
 
-/// The handle with which a delayed message can be recalled. One with a delay level has none.
+/// The handle with which a delayed message can be recalled. A message with a delay level has none.
 fn recall_handle(broker: BrokerContext<'_>, header: &SendRequest<'_>, delay: Duration) -> Option<String> {
     if property(header, properties::DELAY).is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! Messages that a consumer returns.
+//! Serving send-back requests for failed messages.
 
 use rocketmq_transport::{Code, Command, Response};
 use tokio::time::Instant;

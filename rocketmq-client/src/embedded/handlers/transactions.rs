@@ -1,4 +1,4 @@
-//! Transactions: their ends, and the questions about those that are undecided.
+//! Committing and rolling back transactions, and checking undecided ones.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ pub(super) fn end_transaction(
 ) -> Result<Response, RequestRefusal> {
     let header = EndTransaction::decode(request)?;
     if ![EndTransaction::COMMIT, EndTransaction::ROLLBACK].contains(&header.decision) {
-        // The producer does not know either.
+        // The producer reports the state as unknown, so the transaction stays undecided.
         return Ok(success((), ""));
     }
     let half_messages = &broker.state.half_messages;
@@ -63,7 +63,7 @@ pub(crate) async fn check_transactions(state: Arc<ClusterState>) {
     }
 }
 
-/// Asks a producer of the group about a half message, another one each time.
+/// Asks a producer of the group about a half message, rotating through the producers.
 async fn check(state: &ClusterState, half: &HalfMessage) {
     let producers = state.clients.producers(half.message.broker, &half.producer_group);
     let Some(producer) = producers.get(half.checks % producers.len().max(1)) else { return };
@@ -86,7 +86,8 @@ async fn check(state: &ClusterState, half: &HalfMessage) {
     let broker = BrokerContext { state, index: half.message.broker, node };
     let body = encode_messages(broker, topic, std::slice::from_ref(&stored));
     let request = Request { code: code::CHECK_TRANSACTION_STATE, header: &header, body };
-    // A burst fills the queue of the connection. If it stays full, another producer is asked after the interval.
+    // Retry briefly, because a burst can fill the connection's queue. If it stays full, another producer is
+    // asked after the interval.
     for pause_ms in [1, 10, 100, 0] {
         if producer.notify(&request) {
             return;

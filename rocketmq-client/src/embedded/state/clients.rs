@@ -28,8 +28,9 @@ struct ClientConnection {
     handle: Option<ClientHandle>,
     /// By client id; several clients may share a connection.
     clients: BTreeMap<String, ClientGroups>,
-    /// The ids of the clients whose replies are passed on over this connection. As in `ProducerManager`, an id is added when it registers a
-    /// producer group that is new on the connection. It is removed when it unregisters any producer group, or any connection of it ends.
+    /// The ids of the clients whose replies are passed on over this connection. As in `ProducerManager`, an
+    /// id is added when it registers a producer group that is new on the connection. It is removed when it
+    /// unregisters any producer group, or any of its connections closes.
     requesters: BTreeSet<String>,
 }
 
@@ -186,7 +187,7 @@ impl Clients {
     }
 
     fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
-        // A poisoned lock still guards a whole table: each change is one call on a map.
+        // Ignoring poison is safe: every update is a single map operation.
         self.0.lock()
     }
 }
@@ -242,7 +243,8 @@ fn subscribe(table: &mut ConnectionTable, broker: usize, group: &str, mut new: G
     has_changed
 }
 
-/// Each of `groups` with the connections of the members that `broker` knows. Broadcasting members divide nothing, and are left out.
+/// Each of `groups` with the connections of the members that `broker` knows. Broadcasting members do not
+/// rebalance, and are left out.
 fn changed_groups(
     table: &ConnectionTable,
     broker: usize,

@@ -17,7 +17,7 @@ type OffsetTable = BTreeMap<GroupTopic, BTreeMap<i32, Committed>>;
 #[derive(Clone, Copy, Debug, Default)]
 struct Committed {
     offset: i64,
-    /// Whether it is that of a reset which no pull or POP has been told of.
+    /// Whether the offset comes from a reset that no pull or POP has reported yet.
     is_reset: bool,
 }
 
@@ -29,12 +29,12 @@ impl CommittedOffsets {
         Some(self.lock().get(&group_topic(group, queue))?.get(&queue.queue_id)?.offset)
     }
 
-    /// Sets the offset for the broker itself, which follows POP.
+    /// Sets the offset on the broker's own behalf, to track POP progress.
     pub(crate) fn set(&self, group: &str, queue: QueueKey<'_>, offset: i64) -> Result<(), RequestRefusal> {
         self.commit(group, queue, offset).map(drop)
     }
 
-    /// Returns false if a reset is pending, which stays.
+    /// Commits an offset. If a reset is pending, ignores the commit and returns false.
     pub(crate) fn commit(
         &self,
         group: &str,
@@ -91,7 +91,7 @@ impl CommittedOffsets {
     }
 
     fn lock(&self) -> MutexGuard<'_, OffsetTable> {
-        // A poisoned lock still guards a whole table: each change is one call on a map.
+        // Ignoring poison is safe: every update is a single map operation.
         self.0.lock()
     }
 }
@@ -100,5 +100,5 @@ fn group_topic(group: &str, queue: QueueKey<'_>) -> GroupTopic {
     (queue.broker, group.to_owned(), queue.topic.to_owned())
 }
 
-/// A limit of the embedded broker: it bounds the memory that invented groups can take.
+/// Bounds the memory that clients can consume with arbitrary group names.
 const MAX_GROUP_TOPICS: usize = 10_000;

@@ -1,4 +1,4 @@
-//! The deliveries to consumer groups whose position the broker keeps (POP).
+//! Tracking POP deliveries and their invisible times.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,7 +67,8 @@ impl GroupQueue {
         QueueKey { broker: self.broker, topic: &self.topic, queue_id: self.queue_id }
     }
 
-    /// The topic for messages of this queue that are delivered again. A retry topic is its own one.
+    /// The topic through which this queue's messages are redelivered. For a retry topic, that is the topic
+    /// itself.
     pub(crate) fn retry_topic(&self) -> String {
         match RetryFlag::of_topic(&self.topic) {
             RetryFlag::Normal => RetryFlag::RetryV1.topic_name(&self.group, &self.topic).into_owned(),
@@ -112,12 +113,12 @@ impl Deliveries {
         Ok(scan)
     }
 
-    /// Ends the delivery of a message. Returns whether it was found: it may have expired, or ended before.
+    /// Acks a message. Returns false if its delivery has expired or was already acked.
     pub(crate) fn ack(&self, queue: &GroupQueue, offset: i64, pop_time: i64) -> bool {
         self.lock().remove(queue, offset, pop_time).is_some()
     }
 
-    /// Replaces the delivery of a message, unless it has expired or ended.
+    /// Replaces the delivery of a message, unless it has expired or was acked.
     pub(crate) fn replace(&self, queue: &GroupQueue, offset: i64, pop_time: i64, delivery: Delivery) {
         let mut table = self.lock();
         if let Some(queue) = table.remove(queue, offset, pop_time) {
@@ -184,7 +185,7 @@ impl Deliveries {
     }
 
     fn lock(&self) -> MutexGuard<'_, DeliveryTable> {
-        // A poisoned lock still guards a whole table: a read that panics has changed nothing yet.
+        // Ignoring poison is safe: a read that panics has changed nothing yet.
         self.table.lock()
     }
 }

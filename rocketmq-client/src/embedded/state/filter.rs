@@ -67,7 +67,7 @@ impl GroupFilters {
     }
 }
 
-/// A limit of the embedded broker: it bounds the memory that invented groups can take.
+/// Bounds the memory that clients can consume with arbitrary group names.
 const MAX_FILTERS: usize = 10_000;
 
 #[cfg(test)]

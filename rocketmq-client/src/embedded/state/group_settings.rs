@@ -40,10 +40,10 @@ impl GroupSettings {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ByName>> {
-        // Each change is one call on a map.
+        // Ignoring poison is safe: every update is a single map operation.
         self.0.lock()
     }
 }
 
-/// A limit of the embedded broker: it bounds the memory that invented groups can take.
+/// Bounds the memory that clients can consume with arbitrary group names.
 const MAX_GROUPS: usize = 10_000;

@@ -1,4 +1,4 @@
-//! Half messages: those of transactions that are neither committed nor rolled back.
+//! Half messages, which belong to transactions that are neither committed nor rolled back.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -73,10 +73,10 @@ impl HalfMessages {
         let mut table = self.table.lock();
         while table.checks.front().is_some_and(|(due, _)| *due <= now) {
             let (_, key) = table.checks.pop_front()?;
-            // The others were committed or rolled back.
+            // A missing message was already committed or rolled back.
             let Some(half) = table.messages.get_mut(&key) else { continue };
             if half.immune_until.is_some_and(|until| now < until) {
-                // Later than now, also with an interval of zero.
+                // Reschedule strictly after `now`, so that this loop terminates even with a zero interval.
                 table.checks.push_back((now + self.check_interval.max(Duration::from_millis(1)), key));
                 continue;
             }

@@ -1,4 +1,5 @@
-//! The deliveries of ordered messages: of each queue, a consumer group has one batch at a time (`QueueLevelConsumerManager`).
+//! Tracking ordered POP deliveries. A group has one outstanding batch per queue
+//! (`QueueLevelConsumerManager`).
 
 use std::collections::BTreeMap;
 
@@ -127,7 +128,7 @@ impl OrderedDeliveries {
         }
     }
 
-    /// Completes after the next ack or change of a time.
+    /// Completes after the next ack or invisible-time change.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
@@ -140,7 +141,7 @@ impl OrderedDeliveries {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupQueue, Batch>> {
-        // A poisoned lock still guards a whole table: a read that panics has changed nothing yet.
+        // Ignoring poison is safe: a read that panics has changed nothing yet.
         self.batches.lock()
     }
 }

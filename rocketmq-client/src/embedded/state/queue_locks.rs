@@ -72,7 +72,7 @@ impl QueueLocks {
     }
 
     fn table(&self) -> MutexGuard<'_, LockTable> {
-        // A poisoned lock still guards a whole table: each change is one call on a map.
+        // Ignoring poison is safe: every update is a single map operation.
         self.0.lock()
     }
 }
@@ -85,7 +85,7 @@ impl LockOwner {
 
 /// How long a lock lasts without renewal (`RebalanceLockManager.REBALANCE_LOCK_MAX_LIVE_TIME`).
 const LIFETIME: Duration = Duration::from_secs(60);
-/// A limit of the embedded broker: it bounds the memory that invented queues can take.
+/// Bounds the memory that clients can consume with arbitrary queue names.
 const MAX_LOCKS: usize = 100_000;
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ impl StoppedServers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
-        // Each change is one call on the set.
+        // Ignoring poison is safe: every update is a single set operation.
         self.0.lock()
     }
 }

@@ -111,7 +111,7 @@ impl Store {
         waiting.iter().for_each(|arrivals| arrivals.notify_waiters());
     }
 
-    /// Has the held requests of `topic` read again.
+    /// Wakes the long polls on `topic`, so that they read again.
     pub(crate) fn wake(&self, topic: &str) {
         let waiting = self.lock().topics.get(topic).map(StoredTopic::all_arrivals);
         waiting.iter().flatten().for_each(|arrivals| arrivals.notify_waiters());
@@ -270,7 +270,7 @@ impl Store {
     }
 
     fn lock(&self) -> MutexGuard<'_, StoreContents> {
-        // A poisoned lock still guards whole contents: no operation panics between its first change and its last.
+        // Ignoring poison is safe: no operation panics between its first change and its last.
         self.contents.lock()
     }
 }

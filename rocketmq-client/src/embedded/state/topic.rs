@@ -5,10 +5,12 @@ use std::{borrow::Borrow, fmt, sync::Arc};
 use crate::{embedded::refusal::RequestRefusal, message::validate, protocol::route::TopicRoute};
 
 /// Whether a send to an unknown topic creates it.
+///
+/// Requires the `embedded-broker` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AutoCreateTopics {
-    /// The send creates the topic, as by default at a real broker.
+    /// The send creates the topic, as real brokers do by default.
     On,
     /// The send is refused with code 17, and the name server has no route for the topic.
     Off,
@@ -91,7 +93,7 @@ impl TopicConfig {
         self.read_queues.max(self.write_queues)
     }
 
-    /// Checks the queue counts, before anything is allocated by them.
+    /// Checks the queue counts before they are used to size any allocation.
     pub(crate) fn validate(self) -> Result<Self, RequestRefusal> {
         for (name, count) in [("readQueueNums", self.read_queues), ("writeQueueNums", self.write_queues)] {
             if !(1..=MAX_QUEUES).contains(&count) {

@@ -1,4 +1,4 @@
-//! An operator has one member of a consumer group process a message. The body of the request is the stored record.
+//! An admin request that makes one group member process a message. The request body is the stored record.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub(crate) struct ConsumedDirectly {
 
 impl JsonBody for ConsumedDirectly {}
 
-/// How the processing has ended (`CMResult`).
+/// The processing result (`CMResult`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ConsumeResult {
     #[serde(rename = "CR_SUCCESS")]

@@ -33,7 +33,8 @@ impl Operation for GetConsumerConnections<'_> {
     }
 }
 
-/// The body of the response (`ConsumerConnection`). The topics, the type, the model and the start are those of the last heartbeat of any member.
+/// The body of the response (`ConsumerConnection`). The topics, consume type, message model and start
+/// position come from the latest heartbeat of any member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ConsumerConnections {
@@ -62,6 +63,6 @@ pub(crate) struct MemberConnection {
     pub(crate) client_id: String,
     pub(crate) client_addr: String,
     pub(crate) language: String,
-    /// The position of its release in `MQVersion`.
+    /// The client's release, as an ordinal of `MQVersion`.
     pub(crate) version: i32,
 }

@@ -1,4 +1,4 @@
-//! The settings that a broker has for consumer groups. A proxy serves none of these requests.
+//! Reading and changing consumer group settings on a broker. Proxies support none of these requests.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +71,7 @@ pub(crate) struct DeleteGroup<'a> {
 impl Header for DeleteGroup<'_> {
     fn write(&self, fields: &mut Fields<'_>) {
         fields.str("groupName", self.group);
-        // The same field in versions 5 and 4.
+        // 5.x and 4.x brokers use different names for this field.
         fields.bool("cleanOffset", true);
         fields.bool("removeOffset", true);
     }
@@ -86,8 +86,8 @@ impl Operation for DeleteGroup<'_> {
     }
 }
 
-/// Asks for the settings of one group (`GetSubscriptionGroupConfigRequestHeader`). A broker that creates groups by itself does so for this
-/// request, too.
+/// Asks for the settings of one group (`GetSubscriptionGroupConfigRequestHeader`). A broker that auto-creates
+/// groups also creates one for this request.
 #[derive(Debug)]
 pub(crate) struct GetGroup<'a> {
     pub(crate) group: &'a str,

@@ -58,11 +58,12 @@ impl JsonBody for ConsumeStats {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct QueueStats {
-    /// The offset of the next message.
+    /// The queue's end offset.
     pub(crate) broker_offset: i64,
     /// The committed offset. Without one it is 0, or -1 in a static topic.
     pub(crate) consumer_offset: i64,
-    /// The next offset of the group's last pull or POP, if that is after the committed one. Brokers before 5.0 do not note it.
+    /// The next offset of the group's last pull or POP, if that is after the committed one. Brokers before
+    /// 5.0 do not track it.
     #[serde(default)]
     pub(crate) pull_offset: i64,
 }
@@ -115,13 +116,13 @@ pub(crate) struct TimeSpan {
     pub(crate) message_queue: QueueName,
     /// The time of the first message.
     pub(crate) min_time_stamp: i64,
-    /// The present time minus that of the message at the committed offset. 0 without a lag.
+    /// The age of the message at the committed offset. 0 if there is no lag.
     pub(crate) delay_time: i64,
 }
 
 impl TimeSpan {
-    /// Whether the group has a lag, and there is no message at its offset. The broker has then subtracted -1 from the present time, which
-    /// gives more than any age.
+    /// Whether the group has a lag, and there is no message at its offset. The broker has then subtracted -1
+    /// from the current time, which exceeds any plausible age.
     pub(crate) const fn lacks_next_message(&self) -> bool {
         self.delay_time > 1_000_000_000_000
     }

@@ -25,7 +25,8 @@ impl Operation for GetProducerConnections<'_> {
     #[inline]
     fn decode_response(response: &Command) -> Option<Vec<MemberConnection>> {
         match response.code() {
-            // The body (`ProducerConnection`) has the same list as that of a consumer group, and nothing else.
+            // The body (`ProducerConnection`) contains only a connection list, in the same format as a
+            // consumer group's.
             Code::SUCCESS => ConsumerConnections::parse(response.body()).ok().map(|body| body.connection_set),
             Code::SYSTEM_ERROR if response.remark()?.starts_with("the producer group[") => Some(Vec::new()),
             _ => None,

@@ -14,7 +14,7 @@ use crate::protocol::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QueryMessage<'a> {
     pub(crate) topic: Cow<'a, str>,
-    /// The broker's index has only the hashes of keys, of all kinds together.
+    /// The key to find. The broker's index only stores hashes, and does not distinguish kinds of keys.
     pub(crate) key: Cow<'a, str>,
     pub(crate) max: i32,
     /// The range of store timestamps, in milliseconds since the Unix epoch.
@@ -34,7 +34,8 @@ pub(crate) enum KeyKind {
 }
 
 impl KeyKind {
-    /// The most records that a broker returns by default (`defaultQueryMaxNum`, `maxMsgsNumBatch`). They are the latest ones.
+    /// The maximum number of records that a broker returns by default (`defaultQueryMaxNum`,
+    /// `maxMsgsNumBatch`). It returns the latest.
     pub(crate) const fn max_records(self) -> u8 {
         match self {
             Self::Unique => 32,

@@ -1,4 +1,5 @@
-//! The state of one member of a consumer group. A broker passes the request of an operator on to the member, and its response back.
+//! The running info of one consumer group member. The broker forwards an admin tool's request to the member,
+//! and relays the response.
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +56,7 @@ pub(crate) struct RunningInfo {
 }
 
 impl RunningInfo {
-    /// What Java's tools need of each member: its registration, and when it has `begun`.
+    /// Creates the minimum that Java's tools need: the member's registration and its start time.
     pub(crate) fn new(registered: ConsumerData, begun: SystemTime) -> Self {
         let mut info = Self { subscription_set: registered.subscription_data_set, ..Self::default() };
         let begun_ms = begun.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
@@ -77,7 +78,8 @@ impl RunningInfo {
         self.properties.insert(name.into(), value.to_string().into());
     }
 
-    /// The queues in the share of the member whose lock it has not got yet. Only members of this crate report them.
+    /// The queues assigned to the member whose locks it has not acquired yet. Only members of this crate
+    /// report them.
     pub(crate) fn awaited_queues(&self) -> impl Iterator<Item = QueueName> {
         self.properties.keys().filter_map(|key| {
             let (topic, place) = key.strip_prefix(AWAITED)?.split_once('@')?;
@@ -104,14 +106,15 @@ pub(crate) fn reset_key(queue: &QueueName) -> String {
     format!("reset:{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
 }
 
-/// The property that a member of this crate has while it waits for the lock of `queue`. Other versions rely on the format.
+/// The property that a member of this crate sets while it waits for the lock of `queue`. Other versions rely
+/// on the format.
 pub(crate) fn awaited_key(queue: &QueueName) -> String {
     format!("{AWAITED}{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
 }
 
 const AWAITED: &str = "awaitsLock:";
 
-/// The property that is `true` at a member that sets those of [`reset_key`].
+/// The property that is `true` if the member sets the [`reset_key`] properties.
 pub(crate) const REPORTS_RESETS: &str = "reportsResets";
 
 impl JsonBody for RunningInfo {

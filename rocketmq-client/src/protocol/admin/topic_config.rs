@@ -1,4 +1,4 @@
-//! The settings that a broker has for topics. Unlike a route, they are not limited by the permissions of the broker.
+//! Reading topic settings from a broker. Unlike a route, they are not masked by the broker's own permissions.
 
 use std::collections::BTreeMap;
 

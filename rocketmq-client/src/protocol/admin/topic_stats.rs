@@ -56,7 +56,7 @@ impl JsonBody for TopicStats {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct QueueOffsets {
     pub(crate) min_offset: i64,
-    /// The offset of the next message.
+    /// The queue's end offset.
     pub(crate) max_offset: i64,
     /// When the last message was stored, in milliseconds since the Unix epoch. 0 if there is none.
     pub(crate) last_update_timestamp: i64,

@@ -15,7 +15,7 @@ use crate::protocol::{
 
 /// The acks (`BatchAckMessageRequestBody`), sent as a body. The request has no header.
 ///
-/// A success does not say that each message was acked: brokers skip acks with an illegal queue or offset.
+/// A success does not prove that each message was acked: brokers skip acks with an illegal queue or offset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BatchAck {
@@ -51,7 +51,7 @@ pub(crate) struct QueueAcks {
 }
 
 impl BatchAck {
-    /// A batch without acks for the broker named `broker`, which refuses it until one is added.
+    /// Creates an empty batch for the broker named `broker`. Brokers reject a batch that is still empty.
     pub(crate) fn new(broker: &str) -> Self {
         Self { acks: Vec::new(), broker_name: broker.to_owned() }
     }
@@ -97,7 +97,7 @@ impl BatchAck {
     }
 }
 
-/// The offset of a message relative to its start offset, if a [`BitSet`] may have it.
+/// The offset of a message relative to its start offset, if it fits in a [`BitSet`].
 fn relative_offset(handle: &ReceiptHandle) -> Option<usize> {
     let relative = handle.queue_offset.checked_sub(handle.start_offset)?;
     usize::try_from(relative).ok().filter(|bit| *bit < MAX_BITS)
@@ -162,7 +162,8 @@ impl From<BitSet> for String {
     }
 }
 
-/// Bounds the memory and time that a made-up handle can take. A broker reads at most 800 messages of a queue per request.
+/// Bounds the memory and time that a forged handle can cost. A broker reads at most 800 messages of a queue
+/// per request.
 const MAX_BITS: usize = 65_536;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Asking a broker whether it can read a filter.
+//! Asking a broker whether it supports a filter.
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};

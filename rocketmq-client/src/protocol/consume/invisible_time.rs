@@ -13,9 +13,10 @@ use crate::protocol::{
 pub(crate) struct ChangeInvisibleTime<'a> {
     /// The fields that an ack of the message would have.
     pub(crate) message: AckMessage<'a>,
-    /// The new time, in milliseconds from the arrival of the request on.
+    /// The new invisible time, in milliseconds from the request's arrival.
     pub(crate) invisible_ms: i64,
-    /// Whether the next delivery has the same attempt as this one. Brokers before 5.5 may ignore it, and all do for ordered messages.
+    /// Whether the next delivery keeps the current attempt number. Brokers before 5.5 may ignore it, and all
+    /// brokers ignore it for ordered messages.
     pub(crate) suspend: bool,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct ChangedTime {
 }
 
 impl ChangedTime {
-    /// The handle that replaces `old`, the one of the request.
+    /// The handle that replaces `old`, which the request used.
     pub(crate) fn new_handle(self, old: &ReceiptHandle) -> ReceiptHandle {
         ReceiptHandle {
             start_offset: old.queue_offset,

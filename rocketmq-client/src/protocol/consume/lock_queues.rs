@@ -49,7 +49,7 @@ impl Operation for Lock {
     }
 }
 
-/// The header of a request that releases locks. Those of another client id stay.
+/// The header of a request that releases locks. Locks held by other clients are not affected.
 pub(crate) struct Unlock;
 
 impl Header for Unlock {

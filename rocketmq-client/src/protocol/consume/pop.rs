@@ -1,4 +1,4 @@
-//! Receiving messages for a consumer group, whose position the broker keeps (`POP`).
+//! The POP request: receiving messages for a consumer group whose position the broker tracks.
 
 mod queue_info;
 #[cfg(test)]
@@ -20,7 +20,8 @@ use crate::protocol::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PopRequest<'a> {
     pub(crate) group: Cow<'a, str>,
-    /// The topic that the messages were sent to. The broker adds those of the group's retry topic.
+    /// The topic that the messages were sent to. The broker also delivers messages from the group's retry
+    /// topic.
     pub(crate) topic: Cow<'a, str>,
     /// [`ALL_QUEUES`](PopRequest::ALL_QUEUES), or one queue of the broker.
     pub(crate) queue_id: i32,
@@ -40,22 +41,23 @@ pub(crate) struct PopRequest<'a> {
     pub(crate) expression_type: Cow<'a, str>,
     /// Whether the messages of a queue are delivered in their order, each after the previous one was acked.
     pub(crate) order: bool,
-    /// For ordered messages: a repeated request with the same id receives the messages of the first one again. Empty
-    /// for none.
+    /// For ordered messages: a retried request with the same id receives the same messages again. Empty for
+    /// none.
     pub(crate) attempt_id: Cow<'a, str>,
     /// The name of the broker, which proxies require.
     pub(crate) broker: Cow<'a, str>,
 }
 
-/// Where a consumer group begins in a topic that it has not consumed before.
+/// Where a consumer group starts in a topic that it has not consumed before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum StartPosition {
     /// At the first message that is still stored.
     Earliest,
-    /// After the last message of each queue. Default, as in the Java client.
+    /// After the last message of each queue. This is the default, as in the Java client.
     ///
-    /// As there, a queue begins at its first message if none was deleted yet, and that one is in memory. That is usual
-    /// in new topics. A [`PullConsumer`](crate::PullConsumer) always begins after the last message.
+    /// There is one exception, also as in Java: a queue is read from its first message if no message has been
+    /// deleted yet and the first one is still in the broker's memory. That is typical for new topics. A
+    /// [`PullConsumer`](crate::PullConsumer) always starts after the last message.
     #[default]
     Latest,
 }
@@ -160,7 +162,7 @@ impl PopResponse {
     ///
     /// # Errors
     ///
-    /// The message has a malformed handle, or the response does not have its queue. It cannot be acked then.
+    /// The message has a malformed handle, or the response does not list its queue. It cannot be acked then.
     pub(crate) fn receipt_handles<'m>(
         &self,
         broker: &Arc<str>,
@@ -198,7 +200,8 @@ impl PopResponse {
             None => return Err(FieldError::new("startOffsetInfo", None, "the queue of each message")),
         };
         let offsets = self.message_offsets.get(&queue).map_or(&[][..], Vec::as_slice);
-        // The offset in a message of a static topic can differ from that in the queue. The index finds it then.
+        // In a static topic, a record's own offset can differ from its logical offset. Look that up by index
+        // instead.
         let listed = if offsets.contains(&queue_offset) { None } else { offsets.get(index) };
         Ok(ReceiptHandle {
             start_offset,
@@ -212,8 +215,8 @@ impl PopResponse {
         })
     }
 
-    /// How many times an ordered message was delivered before. `None` if the response does not say it: the stored
-    /// message has the number then.
+    /// How many times an ordered message was delivered before. `None` if the response omits the count, in
+    /// which case the stored message's count applies.
     pub(crate) fn order_count(&self, handle: &ReceiptHandle) -> Option<i32> {
         let queue = PoppedQueue { retry: handle.retry, queue_id: handle.queue_id };
         let count = self.order_counts.get(&(queue, Some(handle.queue_offset)));

@@ -33,7 +33,7 @@ pub(crate) struct PullRequest<'a> {
     pub(crate) suspend_ms: i64,
     /// The filter: tags separated by `||`, or `*` for every message.
     pub(crate) subscription: Cow<'a, str>,
-    /// The least version of the filter from the group's heartbeats, if the request has no filter of its own.
+    /// The minimum version that the group's registered filter must have, if the request carries no filter.
     pub(crate) subscription_version: i64,
     /// The language of the filter. Empty means `TAG`.
     pub(crate) expression_type: Cow<'a, str>,
@@ -159,9 +159,9 @@ pub(crate) enum PullStatus {
     NotFound,
     /// None of the messages up to the next offset passes the filter.
     NoneMatches,
-    /// An operator has moved the group to the next offset.
+    /// An operator has reset the group to the response's `next_offset`.
     OffsetReset,
-    /// The queue does not have the requested offset.
+    /// The requested offset is out of range.
     OffsetInvalid,
 }
 
@@ -176,7 +176,8 @@ pub(crate) struct PullResponse {
     pub(crate) min_offset: i64,
     /// The offset that the next message will have.
     pub(crate) max_offset: i64,
-    /// How much later the offsets in a queue of a static topic are than those in the stored messages. Missing for other topics.
+    /// For a static topic, the amount to add to the stored offsets to get logical offsets. Absent for other
+    /// topics.
     pub(crate) offset_delta: Option<i64>,
 }
 

@@ -6,8 +6,8 @@ use rocketmq_transport::FieldError;
 
 use crate::message::queue::RETRY_PREFIX;
 
-/// One delivery of a message to a consumer group. Its text is the handle in requests and in the property `POP_CK`
-/// (`ExtraInfoUtil`).
+/// Identifies one delivery of a message to a consumer group. Its string form is used in requests and in the
+/// `POP_CK` property (`ExtraInfoUtil`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReceiptHandle {
     /// The offset from which the broker read the queue for this delivery.
@@ -31,7 +31,7 @@ impl ReceiptHandle {
     }
 }
 
-/// The kind of topic that holds a message: its own one, or the retry topic of a consumer group.
+/// The kind of topic that holds a message: the original topic, or the retry topic of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RetryFlag {
     /// The topic that the message was sent to.
@@ -61,8 +61,9 @@ impl RetryFlag {
         }
     }
 
-    /// The right that ACL 2.0 demands of `group` to ack a message in this kind of retry topic, or to change its invisible time. It takes the
-    /// rest of the topic's name for a group. `None` for the topic itself.
+    /// The permission that `group` needs under ACL 2.0 to ack a message in this kind of retry topic, or to
+    /// change its invisible time. The ACL treats everything after `%RETRY%` as a group name. `None` for the
+    /// original topic.
     pub(crate) fn right(self, group: &str, topic: &str) -> Option<String> {
         Some(format!("SUB on Group:{}", self.topic_name(group, topic).strip_prefix(RETRY_PREFIX)?))
     }

@@ -1,4 +1,5 @@
-//! Returning a message to the broker that has it, which copies the message to a topic of the consumer group.
+//! The send-back request, which asks a broker to copy one of its messages to the group's retry topic or
+//! dead-letter queue.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -27,7 +28,7 @@ pub(crate) struct SendBack<'a> {
 }
 
 impl SendBack<'static> {
-    /// The level of a message that is not delivered again: the broker copies it to the dead letters of the group.
+    /// The level that sends a message to the group's dead-letter queue.
     pub(crate) const DEAD_LETTER: i32 = -1;
     /// The level that lets the broker choose a delay that grows with each retry.
     pub(crate) const GROWING_DELAY: i32 = 0;
@@ -89,8 +90,9 @@ impl Operation for SendBack<'_> {
         (response.code() == Code::SUCCESS || response.code() == Code::SYSTEM_ERROR && is_late()).then_some(())
     }
 
-    /// Version 5.0.0 alone refuses a topic other than the stored one, which for a retry or a dead letter is not that of the application.
-    /// It accepts none. Later versions need the topic for metrics and access control.
+    /// Only version 5.0.0 rejects a topic other than the stored one, which for a retry or a dead letter
+    /// differs from the original topic. It does accept an empty topic. That cannot be the default, because
+    /// later versions need the topic for metrics and access control.
     fn alternative(&self, response: &Command) -> Option<Self> {
         let is_refused = response.code() == Code::SYSTEM_ERROR
             && response.remark()?.contains("failed to check the topic name");

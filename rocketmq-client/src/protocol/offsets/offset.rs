@@ -24,11 +24,11 @@ pub(crate) struct OffsetRequest<'a, const CODE: i32 = { code::GET_MAX_OFFSET.0 }
     pub(crate) broker: Cow<'a, str>,
 }
 
-/// The offset of the next message.
+/// Requests a queue's end offset.
 pub(crate) type MaxOffset<'a> = OffsetRequest<'a, { code::GET_MAX_OFFSET.0 }>;
-/// The offset of the first message.
+/// Requests a queue's earliest offset.
 pub(crate) type MinOffset<'a> = OffsetRequest<'a, { code::GET_MIN_OFFSET.0 }>;
-/// The offset at a time.
+/// Searches for the offset at a time.
 pub(crate) type SearchOffset<'a> = OffsetRequest<'a, { code::SEARCH_OFFSET_BY_TIMESTAMP.0 }>;
 
 impl<const CODE: i32> DecodeHeader for OffsetRequest<'static, CODE> {

@@ -1,4 +1,4 @@
-//! The offsets to which an operator has reset a consumer group.
+//! Resetting a consumer group's offsets: the admin request, and the broker's notification to members.
 
 use std::{
     sync::Arc,
@@ -30,7 +30,8 @@ pub(crate) struct RequestReset<'a> {
     pub(crate) timestamp: i64,
     /// The id of one queue and its new offset, in place of the time.
     ///
-    /// A broker that only passes resets on ignores both. It names each queue's offset at the time, or its committed one if that is earlier.
+    /// A broker that only forwards resets ignores both values. For each queue, it sends the offset at the
+    /// timestamp, or the committed offset if that is lower.
     pub(crate) only: Option<(i32, i64)>,
 }
 
@@ -51,7 +52,8 @@ impl Header for RequestReset<'_> {
         }
     }
 
-    /// Brokers choose the form of the offsets by the language, and fail if they do not know it.
+    /// Brokers choose the offset format by the client's language, and fail on a language that they do not
+    /// know.
     fn language(&self) -> Language {
         Language::Other
     }
@@ -96,7 +98,7 @@ pub(crate) struct ResetOffsets {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OffsetReset {
     pub(crate) offset: i64,
-    /// The time that the operator has chosen, if the broker only finds a message near it.
+    /// The requested reset time, if the broker's search by time is only approximate.
     pub(crate) near: Option<SystemTime>,
 }
 
@@ -170,7 +172,7 @@ impl JsonBody for ResetBody {
 #[serde(untagged)]
 enum OffsetTable {
     Map(QueueMap<i64>),
-    /// If the operator has asked for the form of C++ clients.
+    /// The format used if the admin tool asked for the C++ client's format.
     List(Vec<QueueOffset>),
 }
 

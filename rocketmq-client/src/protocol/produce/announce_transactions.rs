@@ -1,8 +1,9 @@
 //! Telling Apache's proxy that a producer group has transactions in a topic.
 //!
-//! The proxy registers a producer group at the brokers only after it has seen a half message of the group, and forgets that when the last
-//! producer of the group disconnects (`ClusterTransactionService`). Until then no check reaches the group. The proxy takes note of a half
-//! message before it looks for the name of the broker, and forwards no send that lacks that name (`SendMessageActivity`).
+//! The proxy registers a producer group at the brokers only after it has seen a half message of the group,
+//! and forgets that when the last producer of the group disconnects (`ClusterTransactionService`). Until then
+//! no check reaches the group. The proxy records a half message before it looks for the name of the broker,
+//! and forwards no send that lacks that name (`SendMessageActivity`).
 
 use std::borrow::Cow;
 

@@ -35,7 +35,8 @@ impl EncodedBatch {
 
 /// Encodes one or more valid messages of a topic, with the unique `keys`.
 ///
-/// The batch has a sharding key only if it is that of all messages: version 4 appends it to each, where it replaces the message's own.
+/// The batch has a sharding key only if all messages share it, because 4.x brokers append it to each message,
+/// where it replaces the message's own.
 pub(crate) fn encode<'m>(
     mut messages: impl Iterator<Item = &'m Message> + Clone,
     keys: &[UniqueKey],

@@ -1,4 +1,5 @@
-//! The question of a broker whether a half message is to be committed. The request is one-way, and its body is the message.
+//! A broker's transaction check, which asks whether to commit a half message. The request is one-way, and its
+//! body is the message.
 
 use std::borrow::Cow;
 
@@ -24,8 +25,8 @@ pub(crate) struct CheckTransaction<'a> {
 impl CheckTransaction<'static> {
     /// Reads the header of `request`, with the topic of its message.
     ///
-    /// Brokers name one of the topics in which they keep half messages. Access control would refuse a decision that repeats this name, unless the
-    /// producer may send to every topic.
+    /// The header names one of the broker's internal half-message topics. Access control would refuse a
+    /// decision that echoes this name, unless the producer may send to every topic.
     pub(crate) fn with_real_topic(request: &Command) -> Result<Self, FieldError> {
         let mut header = Self::decode(request)?;
         if let Ok(record) = StoredRecord::decode(&request.body_bytes()) {

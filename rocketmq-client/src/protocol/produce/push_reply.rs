@@ -1,4 +1,4 @@
-//! The reply to a request, which a broker passes on to the client of the requester. The body is that of the reply.
+//! The request with which a broker pushes a reply to the requesting client. Its body is the reply's body.
 
 use std::{
     borrow::Cow,
@@ -50,8 +50,8 @@ pub(crate) fn reply_topic(cluster: &str) -> String {
     format!("{cluster}_REPLY_TOPIC")
 }
 
-/// Reads an address, which brokers write as `name/1.2.3.4:5`, with or without the name and the slash. Nothing depends on it, so one that
-/// cannot be read is unspecified.
+/// Reads an address, which brokers write as `name/1.2.3.4:5`, with or without the name and the slash. Nothing
+/// depends on it, so an unparsable value becomes the unspecified address.
 fn host(text: Option<Cow<'_, str>>) -> SocketAddr {
     let address = text.as_deref().and_then(|text| text.rsplit('/').next()?.parse().ok());
     address.unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, 0).into())

@@ -9,9 +9,10 @@ use crate::protocol::{
     operation::{DecodeHeader, Operation},
 };
 
-/// The header of a send (`SendMessageRequestHeader`, `SendMessageRequestHeaderV2`). The body is that of the message.
+/// The header of a send (`SendMessageRequestHeader`, `SendMessageRequestHeaderV2`). The body is the message
+/// body.
 ///
-/// It is written in the layout of `SEND_MESSAGE_V2`, and read in that of the command's code.
+/// It is always encoded in the `SEND_MESSAGE_V2` layout. Decoding picks the layout from the request code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SendRequest<'a> {
     pub(crate) group: Cow<'a, str>,
@@ -117,17 +118,18 @@ impl Operation for SendRequest<'_> {
     }
 }
 
-/// How a message was stored. In each case it is stored and must not be sent again.
+/// How durably a message was stored. Every variant means that the broker stored the message, so sending it
+/// again would create a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SendStatus {
-    /// As the broker is configured to store it.
+    /// The message was stored with the durability that the broker is configured for.
     Stored,
-    /// On the broker. Its disk was not flushed in time.
+    /// The message was stored, but the flush to disk timed out.
     FlushDiskTimeout,
-    /// On the broker. There is no replica to copy the message to.
+    /// The message was stored, but no replica was available to copy it to.
     SlaveNotAvailable,
-    /// On the broker. No replica has confirmed the message in time.
+    /// The message was stored, but no replica confirmed it in time.
     FlushSlaveTimeout,
 }
 
@@ -177,7 +179,7 @@ pub(crate) struct SendResponse {
 pub(crate) struct ExtraFields {
     /// The handle with which a delayed message can be recalled (since 5.3.2).
     pub(crate) recall_handle: Option<String>,
-    /// The region of the broker, for message traces. `None` if the broker wants none.
+    /// The region of the broker, for message traces. `None` if the broker has disabled traces.
     pub(crate) trace_region: Option<String>,
 }
 
@@ -217,7 +219,7 @@ impl Header for SendResponse {
     }
 }
 
-/// The region of a broker without another setting (`MixAll.DEFAULT_TRACE_REGION_ID`).
+/// A broker's default region (`MixAll.DEFAULT_TRACE_REGION_ID`).
 pub(crate) const DEFAULT_REGION: &str = "DefaultRegion";
 
 /// The field names of one layout.

@@ -4,7 +4,8 @@ use rocketmq_transport::Code;
 
 pub(crate) use crate::protocol::code::*;
 
-/// Stores a batch, as Java sends it. The header says whether the body is a batch, so other codes can have one, too.
+/// Stores a batch, as Java sends it. The header says whether the body is a batch, so other codes can carry
+/// one, too.
 pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 /// Returns the time at which the first message of a queue was stored.
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);

@@ -1,8 +1,9 @@
-//! What a broker says about the times of a topic.
+//! The response to a request for a queue's earliest store time.
 
 use rocketmq_transport::{Fields, Header};
 
-/// The header of the response. That of the request is an [`OffsetRequest`](crate::protocol::offsets::offset::OffsetRequest).
+/// The response header. The request uses an
+/// [`OffsetRequest`](crate::protocol::offsets::offset::OffsetRequest).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EarliestTime {
     /// Milliseconds since the Unix epoch. -1 for a queue without messages.

@@ -38,7 +38,7 @@ impl Scan {
     }
 }
 
-/// The limit of brokers for one response from memory. A single message may exceed it.
+/// Real brokers' size limit for one response from memory. A single message may exceed it.
 const MAX_BYTES: usize = 256 << 10;
-/// The limit of brokers for one pull (`maxFilterMessageSize`).
+/// Real brokers' limit on the messages examined by one pull (`maxFilterMessageSize`).
 const MAX_EXAMINED: usize = 800;

@@ -1,5 +1,5 @@
-//! The texts in a response that describe queues (`ExtraInfoUtil`): entries separated by `;`, each with a retry flag, a
-//! queue and a value, separated by blanks.
+//! Per-queue fields in a POP response (`ExtraInfoUtil`). Entries are separated by `;`. Each consists of a
+//! retry flag, a queue and a value, separated by spaces.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -17,7 +17,7 @@ pub(crate) struct PoppedQueue {
 /// A value for each queue.
 pub(crate) type QueueInfo<T> = BTreeMap<PoppedQueue, T>;
 
-/// How many times messages were delivered before: those of a whole queue, or the one with an offset.
+/// The number of earlier deliveries, either for a whole queue or for the message at one offset.
 pub(crate) type OrderCounts = BTreeMap<(PoppedQueue, Option<i64>), i32>;
 
 /// Reads entries such as `0 2 100`.
