@@ -1,4 +1,5 @@
-//! What all roles of a client share: rights, encryption, namespaces, and the likeness to Java's client.
+//! Behaviour common to producers and consumers: permissions, TLS, namespaces, and parity with the Java
+//! client.
 
 mod access;
 mod as_java;

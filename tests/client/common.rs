@@ -1,4 +1,5 @@
-//! What all roles of a client share: settings, addresses, routes, registration, errors and texts.
+//! Behaviour common to producers and consumers: settings, addresses, routes, registration, errors and their
+//! messages.
 
 mod addresses;
 mod aggregated_lines;

@@ -47,7 +47,8 @@ async fn a_running_pop_consumer_follows_a_reset() {
     assert_eq!(run(cluster, "topic delete -t managed --yes", 0)[1]["outcome"], "done");
 }
 
-/// Version 4 refuses a reset without offsets, and otherwise leaves it to the members, whatever they read.
+/// Version 4 refuses a reset without offsets, and otherwise forwards it to the members, even if they do not
+/// read the topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_the_members_do_not_read_is_reset() {
     for cluster in [cluster(), cluster_of_version_four()] {
@@ -115,7 +116,7 @@ async fn without_members(cluster: &Cluster, admin: &mut MqAdmin) {
         times.push(now_ms());
         send(cluster, 0).await;
         send(cluster, 1).await;
-        // Each pair of messages has times of its own.
+        // Give each pair of messages distinct timestamps.
         sleep(Duration::from_millis(20)).await;
     }
     cluster.wait_for_index().expect("a running broker");
@@ -182,7 +183,7 @@ async fn join(cluster: &Cluster, name: &str) -> GroupConsumer {
     member
 }
 
-/// Returns the new offsets, which are those of the plan.
+/// Resets the group and returns the new offsets, which must match the plan.
 fn reset(cluster: &Cluster, to: &str) -> Vec<Value> {
     let lines = run(cluster, &format!("group reset -g managed -t managed --to {to} --yes"), 0);
     let offsets = |line: &Value| {

@@ -89,7 +89,7 @@ async fn a_java_member_agrees_with_ours_until_filters_and_strategies_differ() {
         let report = doctor.comes_to_find(name, &[]).await;
         assert_eq!(["members", "owners"].map(|name| &step(&report, name)["status"]), ["ok"; 2], "{report}");
         ours.shutdown(BUDGET).await;
-        // Java's id is the first, so it takes that queue too.
+        // The Java member's id sorts first, so it claims that queue too.
         let _odd = joined(member(cluster, name, "c").strategy(FirstQueue)).await;
         doctor.comes_to_find(name, &["members-disagree", "shared-queues", "unowned-queues"]).await;
     }
@@ -137,7 +137,7 @@ async fn assert_healthy_and_unchanged(cluster: &Cluster, version: &str) {
     let doctor = Doctor::at(cluster.namesrv());
     // Version 4 has no statistics in its first seconds.
     eventually(|| cluster.request(0, GET_BROKER_RUNTIME_INFO, &[], "")).await;
-    // With a key, the requests about rights are sent too.
+    // With an access key, the doctor also checks permissions.
     for arguments in ["", "-t doctor-healthy", "-g doctor-absent", "-t doctor-healthy -g doctor-absent"] {
         let report = doctor.finds(&format!("--access-key any {arguments}"), &[]).await;
         assert_eq!(step(&report, "version")["detail"], version);

@@ -1,4 +1,4 @@
-//! The offsets of many queues, at brokers that run, are frozen, or are sent requests about what they do not have.
+//! Offset calls against running and frozen brokers, and for topics, queues and groups that do not exist.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -176,7 +176,7 @@ async fn version_four_differs_only_in_taking_commits_of_unknown_groups() {
     assert_eq!(values(offsets.committed("nobody", queues).await), [Some(2), Some(2)]);
 }
 
-/// Offset reads beside the traffic of producers, and the connections that were open at the same time.
+/// Offset reads that run alongside producer traffic, and the connections that were open at the same time.
 struct Reads {
     offsets: Offsets,
     queues: Vec<MessageQueue>,
@@ -235,7 +235,7 @@ async fn three_messages_in_one_of_two_queues(
     queues
 }
 
-/// A time at which no message is stored, in milliseconds. Earlier messages are older, and later ones are younger.
+/// Returns a time strictly after all messages stored so far, and strictly before all later ones.
 async fn time_between_messages() -> SystemTime {
     sleep(Duration::from_millis(5)).await;
     let time = SystemTime::now();

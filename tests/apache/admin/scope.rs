@@ -1,4 +1,4 @@
-//! What a command changes and counts: no more than it is told, and every queue of the route.
+//! Commands change only what they are told to, and count every queue in the route.
 
 use rocketmq_client::{Message, MessageFilter, QueuePosition};
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec};

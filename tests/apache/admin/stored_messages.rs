@@ -1,4 +1,4 @@
-//! `rmq message` and `rmq dlq` beside `mqadmin`, and who receives a dead letter that is resent.
+//! `rmq message` and `rmq dlq` compared with `mqadmin`, and who receives a dead letter that is resent.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ async fn resend_to_members(cluster: &Cluster, admin: &mut MqAdmin) {
     let client = client(cluster);
     let id =
         send(&client, [Message::new("resent", "poison").with_tag("paid")]).await.pop_first().expect("an id");
-    // It holds queue locks, with which version 5 turns a send to the retry topic into a dead letter.
+    // An ordered member holds queue locks, which make a 5.x broker dead-letter any send to the retry topic.
     let member =
         client.group_consumer("resenders").subscribe("resent", MessageFilter::tags(["paid"])).ordered();
     let member =

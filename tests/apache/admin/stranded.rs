@@ -67,7 +67,7 @@ async fn member(cluster: &Cluster, name: &str) -> GroupConsumer {
     member
 }
 
-/// Checks that both reports show the `stranded` messages and the remedy, and follows it.
+/// Checks that both reports show the `stranded` messages and the remedy, and applies the remedy.
 async fn recover(cluster: &Cluster, group: &str, stranded: &str) {
     let command = format!("group recover --group {group}");
     let described = until(cluster, group, stranded).await;

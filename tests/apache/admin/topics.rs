@@ -38,7 +38,7 @@ async fn a_topic_that_cannot_be_created_has_the_reason() {
         assert_eq!(error.to_string(), "no running master is known for cluster c2");
         let error = create("a.b", BrokerSelection::All).await;
         assert!(matches!(error, AdminError::InvalidTopic(_)), "{error}");
-        // Each broker has a topic of its own name.
+        // Each broker has a system topic named after itself.
         let error = create("broker-a", BrokerSelection::All).await.to_string();
         assert!(error.starts_with("1 of 1 brokers have not created the topic: broker-a "), "{error}");
         assert!(error.contains("conflict with system topic"), "{error}");

@@ -137,7 +137,8 @@ async fn assert_lost_messages_need_no_further_right(cluster: &Cluster) {
 }
 
 async fn assert_members_of_version_five(cluster: &Cluster) {
-    // Without the right `GET`, a new member starts only in queues whose first message is in memory. The system may have dropped that page.
+    // Without the `GET` permission, a new member starts only in queues whose first message is in memory. The
+    // OS may have evicted that page.
     let reader = pull::from_start(&client_of(cluster, ("root", "rootsecret")), "open").build();
     pull::receive(&reader.expect("the settings are valid"), 8).await;
     let alice = || client_of(cluster, ("alice", "alicesecret"));
@@ -172,11 +173,11 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
         let alice = || client_of(&cluster, ("alice01", "alicesecret"));
         assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
         stop_creating_groups(&cluster, "rootuser").await;
-        // Version 4 stores the start all the same, so the doctor is asked about another group.
+        // Version 4 stores the start offset anyway, so the doctor is asked about another group.
         let error = group::refusal(alice(), "absent").await;
         assert!(error.contains("group [absent] does not exist"), "{error}");
     });
-    // Only a send shows the right to send.
+    // The permission to send can only be tested by sending.
     assert_access_findings(&cluster, "rootuser", "alice01", &[]).await;
     assert_logs_are_explained(&cluster, "rootuser", "alice01").await;
 }

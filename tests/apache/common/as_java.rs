@@ -22,8 +22,8 @@ type Program = (&'static str, &'static [Situation]);
 
 const COMMON: Program = ("Requests", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
 const OF_FIVE: Program = ("RequestsOfFive", &[Timer, Pop, Checks]);
-/// Java's clients do not send these. Ours read the settings of a topic before a change, and statistics at the start of a consumer. At version 4
-/// they also tell offset 0 from none.
+/// Java's clients do not send these. This client uses them to read a topic's settings before a change, to
+/// read statistics when a consumer starts, and on 4.x to tell offset 0 from no offset.
 const ONLY_OURS: [i32; 5] = [21, 351, 202, 208, 303];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +66,8 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
     assert!(faults.is_empty(), "docs/maintainers/protocol.md does not explain:\n{}", faults.join("\n"));
 }
 
-/// The fields that only one client sends, or in which ours has a value that Java's has not, unless `document` lists them.
+/// The fields that only one client sends, or for which this client sends a value that Java's never does,
+/// unless `document` lists them.
 fn unexplained(document: &str, situation: Situation, ours: &Recorder, java: &Recorder) -> Vec<String> {
     let [ours, java] = [ours, java].map(|recorder| by_request(&recorder.requests(|_| true)));
     let is_compared =

@@ -1,4 +1,4 @@
-//! Apache's Java clients at the embedded broker.
+//! Apache's Java clients against the embedded broker.
 
 use std::time::Duration;
 

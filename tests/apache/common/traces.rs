@@ -29,7 +29,7 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
     transaction.commit().await.unwrap_or_else(|error| panic!("{error}"));
 
     let consumer = client.pop_consumer("readers", "traced").start(StartPosition::Earliest);
-    // The end of the consumer waits for its last request.
+    // The consumer's shutdown waits for its last long poll, so keep that short.
     let consumer = consumer.poll_time(Duration::from_secs(1));
     let consumer = consumer.build().expect("the settings are valid");
     let (processed, mut both) = tokio::sync::mpsc::unbounded_channel();

@@ -1,4 +1,4 @@
-//! What version 4 lacks, and what the client makes up for.
+//! The features that 4.x brokers lack, and the client's workarounds.
 
 use std::time::{Duration, SystemTime};
 
@@ -33,7 +33,7 @@ async fn message_and_batch(client: &Client, topic: &str) -> (MessageQueue, [Syst
     for (offset, messages) in [(0, 1), (1, 199)] {
         let batch = vec![Message::new(topic, "apple"); messages];
         producer.send_batch(&batch, SendOptions::default()).await.expect("a running broker");
-        // The broker lists a message a moment after it has stored it, and has the clock of this machine.
+        // The broker lists a message a moment after it has stored it, and shares this machine's clock.
         times[offset] = timeout(BUDGET, async {
             loop {
                 let last = i64::try_from(offset + messages - 1).expect("a small number");

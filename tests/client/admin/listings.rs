@@ -11,7 +11,7 @@ use crate::support::network::{MS, Network, ONE_BROKER, ROUTE, Reply, STORED, TWO
 type Script = fn(&Command, usize) -> Reply;
 
 const TOPICS: i32 = 206;
-/// It responds later than the others.
+/// A name server that knows all brokers, and responds later than the others.
 const COMPLETE: Script = |request, _| {
     let body = match request.code().0 {
         ROUTE => TWO_BROKERS,

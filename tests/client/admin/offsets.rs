@@ -271,7 +271,8 @@ async fn no_first_commit_is_lost_at_a_broker_that_handles_another_one_at_the_sam
     assert_eq!((one.into_complete().unwrap().len(), other.into_complete().unwrap().len()), (8, 8));
     for broker in brokers {
         let times = broker.times(15).into_iter().map(|time| time - began);
-        // The first commit of each call waits for that of the other, and the rest for the first of their own.
+        // The two calls' first commits are serialized. Each call's other commits wait for its own first
+        // commit.
         assert_eq!(times.collect::<Vec<_>>(), [0, 5, 5, 5, 5, 10, 10, 10].map(|time| time * MS));
     }
 }

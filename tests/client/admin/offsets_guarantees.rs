@@ -46,7 +46,7 @@ enum Event {
     Refuses(Duration),
     /// It completes no dial for this time.
     Blackhole(Duration),
-    /// It freezes after the first time, for the second.
+    /// It freezes. The values are the start time and the duration.
     Freezes(Duration, Duration),
     /// It ends all connections after this time.
     Cuts(Duration),
@@ -180,8 +180,8 @@ impl Cluster {
         }
     }
 
-    /// The queues at a broker that `calls` read and that do not respond within `limit`, and the time of all other reads there if they
-    /// follow each other.
+    /// Returns how many of the queues that `calls` read on a broker do not respond within `limit`, and the
+    /// total time of its other reads if run sequentially.
     fn load(&self, index: usize, calls: &[Call], limit: Duration) -> (usize, Duration) {
         let (mut stalled, mut busy) = (HashSet::new(), Duration::ZERO);
         for call in calls {
@@ -207,7 +207,7 @@ impl Cluster {
         }
     }
 
-    /// Checks the results of `call`, which was made beside the other `calls`.
+    /// Checks the results of `call`, which was made concurrently with the other `calls`.
     fn check(
         &self,
         call: &Call,
@@ -297,7 +297,8 @@ proptest! {
     }
 }
 
-/// Makes a call. Returns it with its duration and its results, which are missing if the caller has left.
+/// Makes a call. Returns it with its duration and its results, which are missing if the caller dropped the
+/// future.
 async fn make(client: Client, call: Call) -> (Call, Duration, Option<OffsetResults<i64>>) {
     sleep(call.start).await;
     let queues: Vec<_> = call.queues.iter().map(|(index, id)| message_queue(*index, *id)).collect();
@@ -329,6 +330,6 @@ fn route(addresses: [&str; 3]) -> Reply {
         format!(r#"{{"brokerName":"{name}","perm":6,"readQueueNums":{QUEUES},"writeQueueNums":{QUEUES}}}"#)
     });
     let body = format!(r#"{{"brokerDatas":[{brokers}],"queueDatas":[{queues}]}}"#);
-    // A reply is `Copy`, and a test has only a few routes.
+    // Leak the body, because `Reply` must be `Copy`. A test only creates a few routes.
     Reply::Body(Duration::ZERO, body.leak())
 }

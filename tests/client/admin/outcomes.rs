@@ -37,7 +37,7 @@ async fn a_change_says_for_each_broker_whether_it_may_have_been_made() {
     let b = network.peer("b:1", |request, _| if request.code().0 == 201 { healthy(201) } else { Reply::Cut });
     let admin = network.client().admin();
     let created = sendable(admin.create_group("g", GroupOptions::default(), &All)).await;
-    // The first client pauses before it dials `b` again.
+    // Use a new client, because the first is still backing off from `b`.
     let admin = network.client().admin();
     for outcomes in [created, sendable(admin.delete_group("g", &All)).await] {
         let certainties =

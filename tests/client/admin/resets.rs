@@ -71,7 +71,7 @@ async fn a_reset_is_repeated_for_a_queue_until_its_owner_follows() {
     assert_eq!(broker.count(222), 3);
 }
 
-/// Java sleeps for 10 s in the reset of each broker, and would follow each repeat later.
+/// Java sleeps for 10 s while handling each broker's reset, and would apply every reissued reset afterwards.
 #[tokio::test(start_paused = true)]
 async fn a_reset_is_not_repeated_for_a_member_that_reports_no_resets() {
     let (network, broker) = cluster(9, |id, since_reset| match (id, since_reset) {

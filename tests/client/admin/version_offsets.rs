@@ -66,7 +66,8 @@ fn timed_pull(request: &Command) -> Reply {
     }
 }
 
-/// A broker of `version` with the group `billing`, which has no members, and one queue with the offsets `0..203`. `script` has the first say.
+/// A broker of `version` with the group `billing`, which has no members, and one queue with the offsets
+/// `0..203`. `script` can override any response.
 fn old_broker(
     version: i16,
     script: impl Fn(&Command) -> Option<Reply> + Send + Sync + 'static,

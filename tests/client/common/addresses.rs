@@ -15,7 +15,7 @@ use crate::support::network::{HEARTBEAT, MS, Network, Reply, SEND, STORED, messa
 const IN_CONTAINER: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"172.17.0.3:10911","1":"172.17.0.4:10911"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
 
-/// The end of the errors for it.
+/// The hint at the end of errors for that broker.
 const HINT: &str = "; the broker announced 172.17.0.3:10911, which may be reachable only in its own network: set brokerIP1 in the \
     configuration of the broker, or an address map in this client";
 
@@ -23,7 +23,7 @@ const HINT: &str = "; the broker announced 172.17.0.3:10911, which may be reacha
 const IPV6: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"[fd00:0:0:0:0:0:0:3]:10911"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
 
-/// The same as `brokerIP1` in the configuration of the broker, which writes no brackets around it.
+/// The same address set through `brokerIP1`, which the broker announces without brackets.
 const BARE_IPV6: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"fd00::3:10911"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
 

@@ -1,4 +1,5 @@
-//! The futures that a release has made `Sync`. cargo-semver-checks does not see the auto traits of an `async fn`.
+//! Futures that were `Sync` in a release must stay `Sync`. cargo-semver-checks does not see the auto traits
+//! of an `async fn`.
 
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 

@@ -130,7 +130,7 @@ fn values_have_the_forms_that_people_write() {
 
 #[test]
 fn a_word_for_off_turns_nothing_on() {
-    // In quotes it is a text, as from an environment variable.
+    // A quoted value is a string, as if from an environment variable.
     for off in ["false", "'false'", "off", "' OFF'", "none", "~"] {
         let group: GroupConsumerConfig = yaml_serde::from_str(&format!("broadcast: {off}")).unwrap();
         assert_eq!(group.broadcast, None, "{off}");
@@ -146,7 +146,7 @@ fn a_word_for_off_turns_nothing_on() {
         assert_eq!(toml::from_str::<GroupConsumerConfig>(text).unwrap().broadcast, None, "{text}");
     }
     assert_eq!(toml::from_str::<ClientConfig>("namespace = false").unwrap().namespace, None);
-    // serde_json passes no boolean to a reader of texts.
+    // serde_json does not pass booleans to a string visitor.
     rejects::<GroupConsumerConfig>(json!({"broadcast": false}), "expected the path of a file, or \"off\"");
 }
 

@@ -1,5 +1,5 @@
-//! Every operation that changes something, with its connection cut in the request or the response. `NotSent` and `Refused` must be true
-//! of all of its requests, whatever the broker does after the cut.
+//! Runs every mutating operation with its connection cut during the request or the response. If it reports
+//! `NotSent` or `Refused`, that must hold for all of its requests, whatever the broker does after the cut.
 
 use std::{
     future::pending,
@@ -126,7 +126,7 @@ impl Connector for Server {
 impl Handler for Server {
     async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
         let (mut state, Code(code), mut status) = (lock(&self.state), request.code(), Code::SUCCESS);
-        // Acks that have failed together may be repeated alone.
+        // Acks that have failed together may be retried individually.
         if code == self.code || (code, self.code) == (ACK, BATCH_ACK) {
             match self.then {
                 Then::Answers(answer) if state.is_cut => status = Code(answer),

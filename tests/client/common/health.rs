@@ -81,7 +81,7 @@ async fn heartbeats_detect_a_frozen_broker_for_an_idle_or_one_way_producer() {
     let producer = with_healthy_b(&network);
     assert!(gets_half(&producer, &a).await);
     a.freeze();
-    // The interval of heartbeats, and the timeouts of a heartbeat and a probe.
+    // Wait for one heartbeat interval, plus the heartbeat and probe timeouts.
     sleep(37_000 * MS).await;
     for _ in 0..10 {
         assert_eq!(producer.send_oneway(message()).await.unwrap().queue().broker(), "b");
@@ -143,7 +143,7 @@ async fn a_busy_broker_gets_fewer_and_fewer_sends_until_it_accepts_messages_agai
     let network = Network::default();
     let a = network.peer("a:1", |_, number| if number < 4 { answer(2, "[OVERLOAD]") } else { STORED });
     let producer = with_healthy_b(&network);
-    // At the start, and after 2, 4 and 8 s.
+    // Broker a is tried at the start, and after 2, 4 and 8 s.
     let receipts = send(&producer, 290, 100 * MS).await;
     assert_eq!((delayed(&receipts), a.count(SEND)), (0, 4));
     sleep(2_000 * MS).await;
@@ -159,7 +159,7 @@ async fn a_broker_that_refuses_connections_is_avoided_and_found_when_it_is_back(
     assert_eq!((delayed(&receipts), attempts), (0, 101));
 
     let a = network.always("a:1", STORED);
-    // The longest back-off of the connection, and the next probe.
+    // Wait for the connection's longest backoff, plus the next probe.
     sleep(7_000 * MS).await;
     assert!(gets_half(&producer, &a).await);
 }
@@ -170,7 +170,7 @@ async fn a_slow_broker_gets_fewer_and_fewer_sends_and_two_slow_ones_are_used_in_
     let a = network.always("a:1", Reply::Stored(600 * MS, 0));
     let producer = with_healthy_b(&network);
     let receipts = send(&producer, 300, 100 * MS).await;
-    // At the start, and after pauses that double from 0.6 s.
+    // Broker a is tried at the start, and after pauses that double from 0.6 s.
     assert_eq!((delayed(&receipts), a.count(SEND)), (5, 5));
 
     let network = Network::default();
@@ -235,7 +235,7 @@ async fn a_broker_that_is_in_no_route_is_not_probed() {
     sleep(60_000 * MS).await;
     assert!(asked_last(), "it does not answer its probes");
     has_left.store(true, Relaxed);
-    // The next lookup of the route, and the next probe.
+    // Wait for the next route lookup, plus the next probe.
     sleep(36_000 * MS).await;
     assert!(!asked_last());
 }
@@ -247,7 +247,7 @@ async fn a_message_that_must_not_be_repeated_is_not_lost_with_a_connection_that_
     let old = network.always("a:1", STORED);
     let producer = network.producer().duplicates(Duplicates::Forbid).build().unwrap();
     producer.send(message()).await.unwrap();
-    // A load balancer forgets the connection while the whole process stands still.
+    // A load balancer forgets the connection while the whole process is stalled.
     old.freeze();
     let new = network.always("a:1", STORED);
     tokio::time::advance(Duration::from_secs(60)).await;

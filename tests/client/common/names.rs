@@ -72,7 +72,7 @@ async fn a_send_that_ends_during_a_dial_reports_its_progress() {
     network.always("10.0.0.1:1", Reply::Body(Duration::ZERO, ONE_BROKER));
     network.blackhole("10.0.1.1:1");
     network.blackhole("10.0.1.2:1");
-    // The send has half a second, the dial has a whole one.
+    // The send times out after half a second, and the dial after a full second.
     let mut options = SendOptions::default();
     options.deadline = Some(RequestDeadline::after(500 * MS));
     let error = producer(&network).send_with(message(), options).await.unwrap_err();

@@ -1,4 +1,5 @@
-//! What cannot succeed is refused at once: invalid settings before any request, and all others with the words of the server.
+//! Operations that cannot succeed fail immediately: invalid settings before any request, and the rest with
+//! the server's own message.
 
 use std::{num::NonZeroU16, time::Duration};
 

@@ -195,6 +195,6 @@ async fn replies_arrive_after_a_lost_connection_while_other_producers_and_consum
         }
     };
     let (unanswered, ()) = tokio::join!(unanswered(&producer, 150), disturb);
-    // Those of the second after the cut may be lost with the connection.
+    // Requests made within a second after the cut may be lost with the connection.
     assert!(unanswered.iter().all(|number| *number < 30), "{unanswered:?}");
 }

@@ -366,7 +366,7 @@ async fn many_groups_of_one_client_are_as_quick_as_with_a_client_each_and_make_e
         results.push((kind, run_groups(kind, 100).await, run_groups(kind, 1).await));
     }
     for (_, (separate, _), (shared, uncommitted)) in &results {
-        // Requests about members and locks take turns at the limit of control requests, which costs a few round trips.
+        // Requests about members and locks queue at the control request limit, which costs a few round trips.
         assert!(*shared <= *separate + 300 * MS && *uncommitted == 0, "{results:?}");
     }
     assert!(!logged(&log, "Admission"), "{:?}", log.lines());

@@ -1,4 +1,4 @@
-//! The lifetime of routes, unusable routes, and the turns of brokers.
+//! Route lifetimes, unusable routes, and round-robin over brokers.
 
 use std::time::Duration;
 

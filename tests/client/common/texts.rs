@@ -1,4 +1,4 @@
-//! Foreign text in errors, values and log lines: one short line.
+//! Untrusted text in errors, values and log lines is reduced to one short line.
 
 use std::{
     error::Error,

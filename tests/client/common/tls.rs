@@ -1,4 +1,4 @@
-//! A client whose connections are encrypted, over a connector of its own.
+//! A client whose connections are encrypted, over a custom connector.
 
 use std::{collections::HashMap, fs, net::SocketAddr, sync::Arc, time::Duration};
 

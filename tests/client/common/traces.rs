@@ -1,4 +1,4 @@
-//! The trace topic. That Apache's tools can read its records is a test with the real broker.
+//! The trace topic. The Apache suite checks that Apache's tools can read its records.
 
 use std::time::Duration;
 

@@ -64,7 +64,7 @@ async fn a_broker_that_restarts_behind_a_forwarded_port_fails_no_send_after_the_
     }
 }
 
-/// A network behind a load balancer that ends TLS, and closes handshakes while `is_down`.
+/// A network behind a load balancer that terminates TLS, and closes handshakes while `is_down`.
 #[derive(Debug)]
 struct Encrypted {
     network: Network,

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-// Positions in `MQVersion`.
+// Ordinals of `MQVersion`.
 pub(crate) const V4_9_0: i16 = 393;
 const V4_9_4: i16 = 401;
 const V5_0_0: i16 = 413;

@@ -84,7 +84,7 @@ async fn the_members_of_a_group_are_listed_and_notified_of_each_change() {
 
 #[tokio::test]
 async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked_or_the_broker_restarts() {
-    // During the restart, this connection keeps the port from other sockets.
+    // During the restart, this open connection keeps other sockets from taking the port.
     let (broker, _, _open) = one_broker(EmbeddedBroker::builder()).await;
     let queue = QueueName { broker_name: "broker-0".into(), queue_id: 1, topic: "t".into() };
     let body = |client_id: &str| {

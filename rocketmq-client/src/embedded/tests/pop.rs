@@ -38,7 +38,7 @@ pub(super) fn pop(group: &'static str) -> PopRequest<'static> {
     }
 }
 
-/// The same, held until a message arrives.
+/// Like [`pop`], but held until a message arrives.
 fn held(group: &'static str) -> PopRequest<'static> {
     PopRequest { poll_ms: LONG_MS, ..pop(group) }
 }
@@ -82,7 +82,7 @@ pub(super) async fn ack(client: &mut TestClient, group: &str, handle: &ReceiptHa
     client.call(code::ACK_MESSAGE, &AckMessage::new(group, "t", handle), "").await
 }
 
-/// Hides a message for another time. Returns its new handle.
+/// Changes a message's invisible time. Returns its new handle.
 pub(super) async fn hide(
     client: &mut TestClient,
     handle: &ReceiptHandle,

@@ -1,4 +1,5 @@
-//! The rights that a `PopConsumer` needs for its retries, and that a look needs to leave its position alone.
+//! The permissions that a `PopConsumer` needs for its retries, and that `rmq` needs to peek without moving
+//! the group's position.
 
 use std::{process::Output, time::Duration};
 
@@ -42,7 +43,7 @@ pub(super) async fn assert_right_for_retries(cluster: &Cluster, user: Credential
     }
 }
 
-/// A user who may not pull as `TOOLS_CONSUMER` can still look at the topic `retried`, and is warned.
+/// A user who may not pull as `TOOLS_CONSUMER` can still peek at the `retried` topic, and is warned.
 pub(super) async fn assert_look_as_the_group(cluster: &Cluster, user: Credentials<'_>) {
     let output =
         run(cluster, user, "consume -g fenced --mode pull --ack none --from earliest --count 1").await;

@@ -1,4 +1,4 @@
-//! Requests as names and values that two clients can have in common.
+//! Normalizing requests into field names and values that can be compared between clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use bytes::Buf as _;
 use rocketmq_transport::Command;
 use serde_json::Value;
 
-/// All values that some requests have in each field of their frame, header and body.
+/// The set of values seen in each frame, header and body field.
 #[derive(Debug, Default)]
 pub(super) struct Fields(pub(super) BTreeMap<String, BTreeSet<String>>);
 
@@ -14,7 +14,7 @@ pub(super) struct Fields(pub(super) BTreeMap<String, BTreeSet<String>>);
 pub(super) fn by_request(requests: &[Command]) -> BTreeMap<(i32, String), Fields> {
     let mut all = BTreeMap::<_, Fields>::new();
     for request in requests {
-        // Java has codes of their own for batches and for the lite pull consumer.
+        // Java uses separate codes for batches and for the lite pull consumer.
         let code = match request.code().0 {
             320 => 310,
             361 => 11,
@@ -57,7 +57,7 @@ impl Fields {
 
     fn add_json(&mut self, path: &str, json: &Value) {
         match json {
-            // A member has the name of its parent, not of all ancestors.
+            // A JSON member is prefixed with its parent's name only, not the full path.
             Value::Object(members) => {
                 let parent = path.rsplit('.').next().unwrap_or(path);
                 members.iter().for_each(|(name, value)| self.add_json(&format!("{parent}.{name}"), value));

@@ -14,10 +14,10 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// A name server and a broker in front of those of a cluster, as long as the runtime runs.
+/// Relays in front of a cluster's name server and broker. They run until the runtime shuts down.
 pub(super) struct Recorder {
     pub(super) namesrv: String,
-    /// The address of the broker as JSON, and the one that routes have in its place.
+    /// The broker's address as JSON, and the relay address that replaces it in routes.
     addresses: [String; 2],
     requests: Mutex<Vec<Command>>,
 }

@@ -35,7 +35,7 @@ pub(super) enum Situation {
 }
 
 impl Situation {
-    /// The requests that are compared in it. Both clients have to send each of them.
+    /// The requests that are compared in this situation. Both clients have to send each of them.
     pub(super) fn codes(self) -> &'static [i32] {
         match self {
             Self::Admin => &[15, 17, 29, 30, 31, 106, 206],
@@ -156,7 +156,8 @@ async fn orderly(client: &Client) -> Outcome {
     Ok(())
 }
 
-/// What a member asks about its group. In Java, the admin API and a member that leaves the division to brokers send these requests.
+/// What a member asks about its group. In Java, the admin API and a member that leaves queue assignment to
+/// brokers send these requests.
 async fn checks(client: &Client, recorder: &Recorder) -> Outcome {
     let member = member_of(client, "checks").build()?;
     member.start().await?;
@@ -209,5 +210,5 @@ fn message(kind: &str) -> Message {
     Message::new(NAME, "body").with_property("kind", kind).expect("a valid property")
 }
 
-/// The topic, and the start of all other names.
+/// The topic, and the prefix of all other names.
 const NAME: &str = "compared-rust";

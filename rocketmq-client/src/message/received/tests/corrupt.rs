@@ -84,7 +84,7 @@ fn valid(sys_flag: i32) -> [Vec<u8>; 2] {
 #[derive(Clone, Debug)]
 enum Change {
     Byte(Index, u8),
-    /// Another number in four bytes, which may be a length.
+    /// Overwrites four bytes, which may be a length field.
     Number(Index, i32),
     Remove(Index, Index),
     Repeat(Index, Index),
@@ -124,8 +124,8 @@ impl Change {
     }
 }
 
-/// Records of Java and of this crate, each with changes. Most of them keep a correct length and lose their checksum, so that the changes reach
-/// the fields and the decoders of bodies.
+/// Mutated records written by Java and by this crate. Most of them keep a correct length and lose their
+/// checksum, so that the changes reach the fields and the decoders of bodies.
 fn changed_record() -> impl Strategy<Value = Vec<u8>> {
     let seeds: Vec<_> = [0, ZLIB, LZ4, ZSTD].into_iter().flat_map(valid).chain(java::all()).collect();
     let changes = prop::collection::vec(change(), 0..5);

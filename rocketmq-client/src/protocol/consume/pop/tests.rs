@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The command that a peer receives. Its code is a status if a response is meant.
+/// The command that a peer receives. For a response, `code` is the status.
 fn received(code: Code, header: &dyn Header, body: &Bytes) -> Command {
     let request = Request { code, header, body: body.clone() };
     let limits = FrameLimits::default();
