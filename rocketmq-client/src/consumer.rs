@@ -1,13 +1,10 @@
-//! Receiving messages.
+//! Consumers, which receive messages. If in doubt, use a [`GroupConsumer`].
 //!
-//! | consumer | the members of a group |
-//! |---|---|
-//! | [`GroupConsumer`] | divide the queues, also with Java's push consumers. If in doubt, take this one. |
-//! | [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later, and no proxy. |
-//! | [`PullConsumer`] | do not share work: the application chooses queues and offsets. |
+//! - [`GroupConsumer`]: the members of a group divide the queues among themselves. Java push consumers can be members of the same group.
+//! - [`PopConsumer`]: the members share every queue, and the broker distributes individual messages. It requires brokers of version 5.0 or later, and does not work behind the proxy.
+//! - [`PullConsumer`]: the application chooses the queues and offsets. Work is not shared automatically.
 //!
-//! [`MessageConsumer`] has what they have in common. `run` calls a handler for each message, whose [`HandlerError`] chooses between a retry and a
-//! dead letter. `receive` returns a delivery, which the application settles itself. Delivery is at-least-once.
+//! All three implement [`MessageConsumer`], and deliver each message at least once. `run` calls a handler for each message, and the handler can return a [`HandlerError`] to choose between a retry and the dead-letter queue. `receive` returns a delivery for the application to *settle*: to acknowledge, retry or dead-letter it.
 
 mod api;
 mod delivery;

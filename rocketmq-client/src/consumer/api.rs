@@ -1,4 +1,4 @@
-//! The traits by which code is generic over consumers and their deliveries.
+//! Traits for code that is generic over consumers and their deliveries.
 
 use std::{
     fmt,
@@ -26,9 +26,9 @@ use super::{
 };
 use crate::message::received::ReceivedMessage;
 
-/// What [`GroupConsumer`], [`PopConsumer`] and [`PullConsumer`] have in common. Only they implement it.
+/// The methods shared by [`GroupConsumer`], [`PopConsumer`] and [`PullConsumer`]. This trait is sealed.
 ///
-/// Each method calls that of the same name, whose documentation has the errors and the cancel safety.
+/// Each consumer has inherent methods of the same names, which document their errors and cancel safety.
 ///
 /// # Examples
 ///
@@ -52,29 +52,29 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     /// Waits until the group has a position in each queue.
     fn start(&self) -> impl Future<Output = Result<(), ReceiveError>> + Send;
 
-    /// Returns the state of the consumer, and which of its peers cannot be asked.
+    /// Returns the consumer's state, and which name servers and brokers are failing.
     fn status(&self) -> ConsumerStatus;
 
     /// Waits for the next message.
     fn receive(&self) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send;
 
-    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total.
     fn receive_batch(
         &self,
         max: NonZeroUsize,
     ) -> impl Future<Output = Result<Vec<Self::Delivery>, ReceiveError>> + Send;
 
-    /// Waits for the next message, and then up to `wait` until there are `max`.
+    /// Waits for the next message, and then up to `wait` for the batch to reach `max` messages.
     fn receive_batch_within(
         &self,
         max: NonZeroUsize,
         wait: Duration,
     ) -> impl Future<Output = Result<Vec<Self::Delivery>, ReceiveError>> + Send;
 
-    /// The messages as a stream, which ends when the consumer is closed.
+    /// Returns a stream of messages, which ends when the consumer is closed.
     fn messages(&self) -> impl Stream<Item = Result<Self::Delivery, ReceiveError>> + Send + Unpin + 'static;
 
-    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
     fn run<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -84,15 +84,11 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static;
 
-    /// The same for batches of up to `max` messages, each of which waits up to `wait` to fill.
+    /// Like [`run`](Self::run), but passes batches of up to `max` messages to the handler. Each batch waits up to `wait` to fill.
     ///
-    /// A message only becomes a dead letter if it has failed alone, or the handler has [named it](HandlerError::for_messages). So a batch
-    /// that fails is halved, and `process` is called for each half, until the bad messages are alone. That uses up no attempts, and takes about
-    /// 14 further calls for one bad message in 100. `process` can therefore see a message several times, and should have no effect if it fails.
+    /// A message is moved to the dead-letter queue only if it failed on its own, or the handler [reported it](HandlerError::for_messages). A failed batch is therefore bisected: `process` is called for each half until the bad messages are isolated. This uses up no attempts, and takes about 14 extra calls for one bad message in 100. Because `process` can see a message several times, a failed call should leave no side effects.
     ///
-    /// If all of these calls fail, as in an outage, the batch is retried as a whole, and only one batch in 5 s is halved until a call
-    /// succeeds. A batch with [`HandlerError::retry_after`] is retried as a whole, too. Messages that would become dead letters are still
-    /// tried alone: during an outage, 0.1 s apart.
+    /// If all these calls fail, the consumer assumes an outage. It retries the batch as a whole, and bisects only one batch every 5 s until a call succeeds. A batch that fails with [`HandlerError::retry_after`] is also retried as a whole. Messages that would become dead letters are still tried individually, 0.1 s apart during an outage.
     ///
     /// In an ordered consumer, the messages after a failed one wait for it.
     ///
@@ -108,12 +104,13 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static;
 
-    /// Starts [`run`](Self::run) in a task of its own, which ends with the consumer. The task has a handle of the consumer, so end that by
-    /// [`shutdown`](Self::shutdown), [`close`](Self::close) or [`Client::shutdown`](crate::Client::shutdown).
+    /// Spawns a task that calls [`run`](Self::run) until the consumer is closed.
+    ///
+    /// The task holds a clone of the consumer, so dropping your handles does not stop it. Call [`shutdown`](Self::shutdown), [`close`](Self::close) or [`Client::shutdown`](crate::Client::shutdown).
     ///
     /// # Panics
     ///
-    /// Outside a Tokio runtime.
+    /// Panics if called outside a Tokio runtime.
     fn spawn<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -127,11 +124,11 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         RunHandle::spawn(async move { consumer.run(concurrency, process).await })
     }
 
-    /// As [`spawn`](Self::spawn), for [`run_batches`](Self::run_batches).
+    /// Like [`spawn`](Self::spawn), but calls [`run_batches`](Self::run_batches).
     ///
     /// # Panics
     ///
-    /// Outside a Tokio runtime.
+    /// Panics if called outside a Tokio runtime.
     fn spawn_batches<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -147,47 +144,46 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         RunHandle::spawn(async move { consumer.run_batches(concurrency, max, wait, process).await })
     }
 
-    /// Sets how many messages this consumer delivers in a second from now on, to all its runs and receivers together. `None` lifts the limit.
+    /// Limits how many messages this consumer delivers per second, across all `run` and `receive` calls. `None` removes the limit.
     ///
-    /// Messages are spread evenly, and retries count. They wait in the buffer, so no `process_timeout` runs meanwhile. A [`PopConsumer`] buffers
-    /// only what it delivers in a quarter of the invisible time.
+    /// Deliveries are spaced evenly, and retries count toward the limit. Throttled messages wait in the buffer, so the wait does not count against the `process_timeout`. A [`PopConsumer`] buffers only as many messages as it can deliver in a quarter of the invisible time.
     ///
-    /// Two kinds of message do not wait, and the next ones make up for them, for up to 10 s:
+    /// Two kinds of message are delivered without waiting. Later messages are delayed by up to 10 s to compensate.
     ///
-    /// - Those that join a batch. With a rate of 50, a batch holds at most 50 messages.
-    /// - Those that a [`GroupConsumer`] has to finish before a hand-over, because others have overtaken them.
+    /// - Messages that join a batch after its first message. At a rate of 50, a batch holds at most 50 messages.
+    /// - Messages that a [`GroupConsumer`] must finish before a hand-over, because later messages have overtaken them.
     ///
-    /// The further calls of a handler for the halves of a failed batch do not count.
+    /// The extra handler calls that bisect a failed batch do not count.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>);
 
-    /// Replaces the `concurrency` of each run of this consumer, also of runs that begin later.
+    /// Overrides the `concurrency` of all current and future `run` and `run_batches` calls on this consumer.
     ///
-    /// A lower number stops no handler: the next one begins once fewer are left.
+    /// Lowering the limit cancels no handler. New handlers start once the number of running handlers is below the limit.
     #[doc(alias = "updateCorePoolSize")]
     fn set_concurrency(&self, concurrency: NonZeroUsize);
 
-    /// Delivers no messages until [`resume_all`](Self::resume_all).
+    /// Stops delivering messages until [`resume_all`](Self::resume_all).
     fn pause_all(&self);
 
-    /// Ends a pause.
+    /// Resumes delivery after a pause.
     fn resume_all(&self);
 
-    /// Ends the consumer in the background.
+    /// Closes the consumer in the background.
     fn close(&self);
 
-    /// Ends the consumer within `bound`.
+    /// Shuts the consumer down gracefully, waiting up to `bound`.
     fn shutdown(&self, bound: Duration) -> impl Future<Output = Self::ShutdownReport> + Send;
 }
 
-/// What [`GroupDelivery`], [`Delivery`] and [`PulledMessage`] have in common. Only they implement it.
+/// The methods shared by [`GroupDelivery`], [`Delivery`] and [`PulledMessage`]. This trait is sealed.
 pub trait MessageDelivery:
     Deref<Target = ReceivedMessage> + fmt::Debug + Send + Sync + sealed::Sealed + 'static
 {
-    /// Settles the message as `run` does for a handler that returns `result`: it is acked, delivered again, or becomes a dead letter.
+    /// Acknowledges, retries or dead-letters the message, as `run` does when a handler returns `result`.
     ///
     /// # Errors
     ///
-    /// A broker has not confirmed the outcome. The message is not lost: it may be delivered again.
+    /// Fails if the broker does not confirm the outcome. The message is not lost, but may be redelivered.
     ///
     /// # Cancel safety
     ///
@@ -214,7 +210,7 @@ macro_rules! implement {
             ///
             /// # Panics
             ///
-            /// Outside a Tokio runtime.
+            /// Panics if called outside a Tokio runtime.
             pub fn spawn<F, E>(
                 &self,
                 concurrency: NonZeroUsize,
@@ -231,7 +227,7 @@ macro_rules! implement {
             ///
             /// # Panics
             ///
-            /// Outside a Tokio runtime.
+            /// Panics if called outside a Tokio runtime.
             pub fn spawn_batches<F, E>(
                 &self,
                 concurrency: NonZeroUsize,
@@ -246,12 +242,12 @@ macro_rules! implement {
                 MessageConsumer::spawn_batches(self, concurrency, max, wait, process)
             }
 
-            /// Sets how many messages are delivered in a second from now on: see [`MessageConsumer::set_max_rate`].
+            /// Limits how many messages are delivered per second. See [`MessageConsumer::set_max_rate`].
             pub fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
                 self.source().set_max_rate(per_second);
             }
 
-            /// Sets how many handlers each run has from now on: see [`MessageConsumer::set_concurrency`].
+            /// Changes how many handlers each `run` call executes at a time. See [`MessageConsumer::set_concurrency`].
             pub fn set_concurrency(&self, concurrency: NonZeroUsize) {
                 self.source().deliveries().concurrency.set(concurrency);
             }

@@ -1,4 +1,4 @@
-//! Why a message cannot be received or settled.
+//! The errors of receiving and settling messages.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
@@ -14,19 +14,16 @@ use crate::{
     protocol::status::{GROUP_IS_OFF, POP_IS_OFF, is_rejection},
 };
 
-/// Why a consumer cannot receive messages. Its text includes the causes, so it has no source.
+/// An error that keeps a consumer from receiving messages. Its `Display` output includes the causes, so `source` returns `None`.
 ///
-/// [`receive`](crate::MessageConsumer::receive) and [`run`](crate::MessageConsumer::run) only return errors that are
-/// [permanent](Self::is_permanent). The others are in the log and the [status](crate::ConsumerStatus), and `start` returns them if they last. The
-/// consumer continues in both cases: a later call can succeed. The refusal of a broker is only returned if all brokers of the consumer refuse.
+/// [`receive`](crate::MessageConsumer::receive) and [`run`](crate::MessageConsumer::run) return only [permanent](Self::is_permanent) errors. Transient errors appear in the log and the [status](crate::ConsumerStatus), and `start` returns them if they persist. In either case the consumer keeps running, and a later call can succeed. A broker's refusal is returned only if all the consumer's brokers refuse.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
-    /// A broker refuses to deliver messages, for example because the user has no permission, the filter is invalid, or the broker is
-    /// [too old](OperationError::Unsupported). Or the TLS handshake fails until a certificate or a setting is changed.
+    /// A broker refuses to deliver messages, for example because the user lacks a permission, the filter is invalid, or the broker is [too old](OperationError::Unsupported). Also covers TLS handshake failures that require changing a certificate or a setting.
     #[error("{}{}", .0, hint(.0))]
     Refused(OperationError),
-    /// The route of the topic was not found.
+    /// The topic's route lookup failed.
     #[error("{0}")]
     Route(RouteError),
     /// A [`PullConsumer`](crate::PullConsumer) cannot determine where a queue begins, for example because the queue does not exist.
@@ -37,8 +34,7 @@ pub enum ReceiveError {
         /// Why its position is not known.
         error: OffsetError,
     },
-    /// A queue does not have the offset at which a [`PullConsumer`](crate::PullConsumer) would continue, and the consumer has
-    /// [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). It receives no more messages of this queue until a seek.
+    /// The next offset of a [`PullConsumer`](crate::PullConsumer) is out of range, and the consumer is configured with [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The queue delivers no more messages until a seek.
     #[error("{queue} has no offset {offset}: it has {earliest} to {latest}")]
     InvalidOffset {
         /// The queue.
@@ -53,13 +49,13 @@ pub enum ReceiveError {
     /// The consumer was shut down.
     #[error("the consumer was shut down")]
     Closed,
-    /// A broker delivers no messages at the moment: it is unreachable, silent or busy, or an operator has turned off reading.
+    /// A broker is temporarily unavailable: it is unreachable, unresponsive or busy, or an operator has disabled reading.
     #[error("broker {}: {error}{}", Excerpt::name(broker), hint(error))]
     #[non_exhaustive]
     Unavailable {
         /// The name of the broker.
         broker: Arc<str>,
-        /// Why the last request has failed.
+        /// The error of the last request.
         error: OperationError,
     },
     /// The route says that the topic is closed for reading at a broker.
@@ -85,7 +81,7 @@ pub enum ReceiveError {
         /// The address of the proxy.
         peer: Peer,
     },
-    /// A broker confirms the heartbeat of a [`GroupConsumer`](crate::GroupConsumer) and does not list it, because it does not have the group.
+    /// The consumer group does not exist at a broker: the broker accepts the heartbeat of a [`GroupConsumer`](crate::GroupConsumer), but does not list it as a member.
     #[error(
         "broker {}: the consumer group {group} does not exist, and is not created automatically",
         Excerpt::name(broker)
@@ -97,17 +93,16 @@ pub enum ReceiveError {
         /// The name of the group.
         group: Arc<str>,
     },
-    /// A queue of a [`GroupConsumer`](crate::GroupConsumer) waits for a function of the application, which has failed or has run for 3 s.
-    /// The other queues go on.
+    /// A queue of a [`GroupConsumer`](crate::GroupConsumer) is waiting for an application hook that has failed, or has been running for 3 s. Other queues are not affected.
     #[error("{queue} waits for {hook}: {reason}")]
     #[non_exhaustive]
     Hook {
         /// The queue.
         queue: MessageQueue,
-        /// The setting: [`choose_start`](crate::GroupConsumerBuilder::choose_start) or
+        /// The name of the hook: [`choose_start`](crate::GroupConsumerBuilder::choose_start) or
         /// [`before_release`](crate::GroupConsumerBuilder::before_release).
         hook: &'static str,
-        /// The text of the function's error, or how long it has run.
+        /// The hook's error message, or how long the hook has been running.
         reason: Arc<str>,
     },
 }
@@ -131,8 +126,7 @@ impl ReceiveError {
         }
     }
 
-    /// Whether waiting alone does not help, because the consumer does not fit the cluster: its credentials, its filter, its kind, or a topic,
-    /// group, queue or offset that does not exist.
+    /// Returns whether the error will persist until someone intervenes: the cluster rejects the consumer's credentials, filter or type, or a topic, group, queue or offset does not exist. [`Closed`](Self::Closed) is permanent too.
     ///
     /// Outages are not permanent. Neither is a broker, topic or group for which an operator has turned off reading.
     #[must_use]
@@ -152,7 +146,7 @@ impl ReceiveError {
         }
     }
 
-    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    /// Returns the stable error code, which `docs/errors.md` explains.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         match self {
@@ -167,7 +161,7 @@ impl ReceiveError {
         }
     }
 
-    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
+    /// Returns how far the last request got. [`Stage::Route`] if no request was sent to a broker.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -184,7 +178,7 @@ impl ReceiveError {
         }
     }
 
-    /// Whether the broker may have carried out the failed request. Messages that it has handed out in vain are delivered again.
+    /// Returns whether the broker may have executed the failed request. Messages in a lost response are redelivered.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
@@ -211,7 +205,7 @@ impl ErrorType for ReceiveError {
     }
 }
 
-/// The condition for a request that a broker does not serve.
+/// Returns a hint about the version or setting that a rejected request requires, or an empty string.
 fn hint(error: &OperationError) -> Cow<'static, str> {
     Cow::Borrowed(match error {
         OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. } => {
@@ -234,10 +228,10 @@ fn hint(error: &OperationError) -> Cow<'static, str> {
     })
 }
 
-/// In the remark of a broker that only filters by tag (`PullMessageProcessor`).
+/// Part of the remark from a broker that supports only tag filters (`PullMessageProcessor`).
 const FILTER_IS_OFF: &str = "does not support consumer to filter message by";
 
-/// Why the broker has not confirmed an operation on a delivery.
+/// The broker did not confirm an ack, a retry or another operation on a delivery.
 #[derive(Clone, Debug)]
 pub struct SettleError {
     error: OperationError,
@@ -253,25 +247,25 @@ impl SettleError {
         Self { error, certainty }
     }
 
-    /// Why the last request has failed.
+    /// Returns the error of the last request.
     #[must_use]
     pub const fn error(&self) -> &OperationError {
         &self.error
     }
 
-    /// Whether the broker may have carried out the operation. If it has not, the message is delivered again after its invisible time.
+    /// Returns whether the broker may have executed the operation. If it did not, the message is redelivered: for a [`PopConsumer`](crate::PopConsumer), after its invisible time.
     #[must_use]
     pub const fn certainty(&self) -> Certainty {
         self.certainty
     }
 
-    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    /// Returns the stable error code, which `docs/errors.md` explains.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         self.error.code_id()
     }
 
-    /// The stage in which the last request ended.
+    /// Returns how far the last request got.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.error.stage()
@@ -290,5 +284,5 @@ impl fmt::Display for SettleError {
     }
 }
 
-/// The text includes the causes.
+/// The `Display` output includes the causes, so there is no `source`.
 impl std::error::Error for SettleError {}

@@ -6,21 +6,22 @@ use crate::protocol::heartbeat::tags_of;
 
 /// Selects the messages of a topic that a consumer receives. The broker applies it.
 ///
-/// A text converts to one: `"*".into()`, `"paid || shipped".into()`, `"sql: amount > 5.0".parse()?`.
+/// Strings convert to filters: `"*".into()`, `"paid || shipped".into()`, `"sql: amount > 5.0".parse()?`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageFilter {
     /// Every message. Default.
     #[default]
     All,
-    /// Messages with one of these tags: at least one, none of them blank or `*`.
+    /// Messages with any of these tags. The list must not be empty, and no tag may be blank or `*`.
     Tags(Vec<String>),
-    /// Messages whose properties match an expression of SQL92, such as `colour = 'red' AND weight > 5.0`. A property is read as the type of the
-    /// number that it is compared with, so `weight > 5` skips a weight of `7.5`. An expression that brokers cannot read makes
-    /// [`receive`](crate::MessageConsumer::receive) fail.
+    /// Messages whose properties match an SQL92 expression, such as `colour = 'red' AND weight > 5.0`.
+    ///
+    /// A property is parsed as the type of the number that it is compared with, so `weight > 5` skips a weight of `7.5`. If brokers cannot parse the expression, [`receive`](crate::MessageConsumer::receive) fails.
     Sql(String),
-    /// Tags as Java's `subscribe` takes them: `TagA||TagB`. Brokers get this exact text, by which `mqadmin consumerStatus` compares the members
-    /// of a group. `*` and an empty text stand for all messages. Any other text needs a tag other than `*`, or it would skip them all.
+    /// A tag expression in the syntax of Java's `subscribe`, such as `TagA||TagB`.
+    ///
+    /// The string is sent to brokers unchanged, which matters because `mqadmin consumerStatus` compares it across a group's members. `*` and the empty string match all messages. Any other expression must contain a tag other than `*`, because it would otherwise match nothing.
     TagExpression(String),
 }
 
@@ -30,7 +31,7 @@ impl MessageFilter {
         Self::Tags(tags.into_iter().map(Into::into).collect())
     }
 
-    /// Whether brokers read the expression as it is meant. To them, an empty one and `*` stand for all messages.
+    /// Whether brokers will interpret the filter as intended. They treat an empty expression and `*` as matching all messages.
     pub(crate) fn is_valid(&self) -> bool {
         let is_tag = |tag: &String| tag != "*" && tags_of(tag).eq([tag]);
         match self {
@@ -41,7 +42,7 @@ impl MessageFilter {
         }
     }
 
-    /// The type and the expression, as the protocol has them.
+    /// Returns the expression type and the expression in wire format.
     pub(super) fn expression(&self) -> (&'static str, Cow<'_, str>) {
         match self {
             Self::All => ("TAG", Cow::Borrowed("*")),

@@ -1,27 +1,24 @@
-//! The consumer that divides the queues of its topics with the other members of its group.
+//! [`GroupConsumer`], which shares the queues of its topics with the other members of its consumer group.
 //!
-//! This folder decides which queues a member has. The folder `fetch` pulls, hands out and commits their messages.
+//! This module decides which queues a member owns. The `fetch` module pulls, delivers and commits their messages.
 //!
 //! # Parts
 //!
-//! | part | files | owner |
-//! |---|---|---|
-//! | `Member`: the id, the settings and the fetcher | `member.rs`, `builder.rs` | an `Arc` in the handles and in each task |
-//! | the main task, which calculates the member's *share* of the queues | `rebalance.rs`, `allocation.rs` | the handles start it; it ends after the close |
-//! | one task for each topic, which reports the route | `routes.rs` | the main task |
-//! | one task for each server, which registers the member and reports the list of members | `membership.rs` | the main task |
-//! | one task for each broker, which takes and releases queues | `assignment.rs` | the main task |
-//! | the tasks that pull and commit | in `fetch` | the task of their broker |
-//! | the requests that a member can do without | `optional.rs` | `Member` |
-//! | the responses to operators | `operators.rs` | the client calls them for the requests of brokers |
+//! - `Member` (`member.rs`, `builder.rs`) holds the id, the settings and the fetcher. The handles and all tasks share it through an `Arc`.
+//! - The main task (`rebalance.rs`, `allocation.rs`) calculates the member's *share*: the queues that it should own. The handles start this task, and it exits after the close. It owns the next three kinds of task.
+//! - One task per topic reports the route (`routes.rs`).
+//! - One task per server registers the member and reports the member list (`membership.rs`).
+//! - One task per broker acquires and releases queues (`assignment.rs`). It owns the `fetch` tasks that pull and commit.
+//! - `optional.rs` tracks, for `Member`, the requests that a member can work without.
+//! - `operators.rs` handles the operator requests that brokers forward to the client.
 //!
 //! # The life of a message
 //!
 //! 1. The main task learns the route and the members, and finds that the message's queue is in the share.
-//! 2. The task of the broker waits for the lock of the queue, which the previous owner releases after its last commit.
+//! 2. The broker's task waits for the queue's lock, which the previous owner releases after its last commit.
 //! 3. The queue is pulled from the committed offset, and the message waits in the buffer.
 //! 4. The application gets it as a [`GroupDelivery`] (`delivery.rs`), or in a handler of `run`.
-//! 5. An ack finishes the message, and a later commit passes it. A failed message goes through the retry topic, or is repeated in place.
+//! 5. An ack finishes the message, and a later commit moves the offset past it. A failed message goes through the retry topic, or is retried in place.
 //!
 //! When the queue leaves the share, the member stops pulling, finishes the messages in progress, commits and unlocks, in this order. A member
 //! that closes does so for all its queues, and then leaves the group.
@@ -82,13 +79,15 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// A member of a consumer group that divides the queues with the other members, also those of Java and Go. A handle is cheap to clone.
+/// A consumer that shares the queues of its topics with the other members of its consumer group. This is the default choice for receiving messages.
 ///
-/// Each message is processed at least once: the committed offset of a queue is that of its first unfinished message. When a queue moves between
-/// two such consumers, the old owner finishes and commits before the new one reads, so no message is repeated. It works with brokers of version
-/// 4.9 or later, and behind the proxy.
+/// Each queue is owned by one member, and the group rebalances when members join or leave. The other members may be Java or Go push consumers. It works with brokers of version 4.9 or later, and behind the proxy.
 ///
-/// Dropping the last handle [closes](Self::close) it. At the end of a process, [`shutdown`](Self::shutdown) waits for that.
+/// Create it with [`Client::group_consumer`](crate::Client::group_consumer). Then either pass a handler to [`run`](Self::run) or [`spawn`](Self::spawn), or call [`receive`](Self::receive) and *settle* each [`GroupDelivery`] yourself: acknowledge it, retry it, or move it to the dead-letter queue.
+///
+/// Delivery is at-least-once: a queue's committed offset never moves past its first unfinished message. When a rebalance moves a queue between two `GroupConsumer`s, the old owner finishes its messages and commits before the new owner starts reading. This *hand-over* causes no duplicates if it completes within the [`GroupConsumerBuilder::handover_timeout`].
+///
+/// The handle is cheap to clone. Dropping the last clone [closes](Self::close) the consumer in the background. Before the process exits, await [`shutdown`](Self::shutdown), so that the last offsets are committed.
 ///
 /// # Examples
 ///
@@ -116,18 +115,19 @@ use crate::{
 #[doc(alias("DefaultMQPushConsumer", "PushConsumer"))]
 pub struct GroupConsumer(Arc<GroupConsumerState>);
 
-/// The state of the handles. No task holds it, so the drop of the last handle closes the member.
+/// The state that the handles share. No task holds it, so its `Drop` closes the member when the last handle is dropped.
 struct GroupConsumerState {
     member: Arc<Member>,
 }
 
 impl GroupConsumerBuilder {
-    /// Checks the settings and creates the consumer. It joins its group at [`GroupConsumer::start`] or the first [`GroupConsumer::receive`].
+    /// Validates the settings and creates the consumer. The consumer joins its group at [`GroupConsumer::start`], or when it is first asked for a message.
     ///
     /// # Errors
     ///
-    /// The first invalid setting. [`BuildError::GroupMemberExists`] if the client has another consumer of the group that has not ended.
-    /// [`BuildError::OffsetFile`] for the file of [`broadcast`](Self::broadcast), which this call reads and writes on the calling thread.
+    /// - The error for the first invalid setting.
+    /// - [`BuildError::GroupMemberExists`] if another consumer of the same group is still running in this client.
+    /// - [`BuildError::OffsetFile`] if the [`broadcast`](Self::broadcast) file cannot be used. This call reads and writes that file on the calling thread.
     pub fn build(self) -> Result<GroupConsumer, BuildError> {
         let member = Arc::new(Member::new(self)?);
         let client = &member.client;
@@ -138,15 +138,15 @@ impl GroupConsumerBuilder {
 }
 
 impl GroupConsumer {
-    /// Joins the group, and waits until each queue in the member's share has its position, or is still locked by its previous owner.
+    /// Joins the group, and waits until each queue assigned to this member either has a start position or is still locked by its previous owner.
     ///
     /// The call is optional: the first [`receive`](Self::receive) joins as well.
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
-    /// The consumer can be used after an error, and the method can be called again.
+    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a missing topic. Slow servers do not cause an error.
+    ///
+    /// The consumer remains usable after an error, and `start` can be called again.
     ///
     /// # Cancel safety
     ///
@@ -160,13 +160,12 @@ impl GroupConsumer {
                 let is_divided = *division.borrow_and_update();
                 member.fetcher.monitor().ready().await?;
                 if is_divided {
-                    // A new group needs its start, also in a topic of which this member has no queue.
-                    // If no broker responds, the owners of the queues report that.
+                    // A new group must store its start position even in a topic where this member owns no queue. Errors are ignored here, because the queues' owners report them.
                     join_all(member.subscribed().map(|topic| topic.start.decide())).await;
                     member.fetcher.monitor().started();
                     return Ok(());
                 }
-                // All brokers have responded, but their lists of members may stay incomplete.
+                // All brokers have responded, but their member lists may stay incomplete, so this wait needs a limit.
                 let waited = listed_at.get_or_insert_with(Instant::now).elapsed();
                 if waited >= 2 * START_TIMEOUT && !*division.borrow() {
                     let broker = self.status().brokers.pop().map(|broker| broker.name).unwrap_or_default();
@@ -183,7 +182,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Starts the main task, unless it runs or the member is closed.
+    /// Starts the main task, unless it is already running or the member is closed.
     fn ensure_running(&self) -> &Member {
         let member = &self.0.member;
         if !member.fetcher.task.is_running() && !member.fetcher.closing.is_cancelled() {
@@ -196,20 +195,19 @@ impl GroupConsumer {
         FetchSource { fetcher: &self.0.member.fetcher, ensure_running: || _ = self.ensure_running() }
     }
 
-    /// The id under which brokers and `mqadmin` list this member. Each consumer has a new one, which contains the
-    /// [`instance_name`](crate::ClientBuilder::instance_name) of its client.
+    /// Returns the id under which brokers and `mqadmin` list this member. Each consumer gets a new id, which contains its client's [`instance_name`](crate::ClientBuilder::instance_name).
     #[must_use]
     pub fn member_id(&self) -> &str {
         &self.0.member.id
     }
 
-    /// The queues that the member has taken and not released yet, in order. They include those of the topic `%RETRY%<group>`.
+    /// Returns the queues that this member currently owns, sorted. They include queues of the retry topic `%RETRY%<group>`.
     #[must_use]
     pub fn assignment(&self) -> Vec<MessageQueue> {
         self.0.member.fetcher.window.read(|buffer| buffer.queues().map(|queue| queue.name.clone()).collect())
     }
 
-    /// Returns the state of the consumer, and which name servers and brokers cannot be asked at the moment, over all topics.
+    /// Returns the consumer's state, and which name servers and brokers are currently failing, across all its topics.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
         let Member { fetcher, is_divided, .. } = &*self.0.member;
@@ -220,12 +218,11 @@ impl GroupConsumer {
         })
     }
 
-    /// Waits for the next message that may begin. In an ordered consumer, that is once the previous one of its queue or key is settled.
+    /// Waits for the next message. An ordered consumer delivers a message only after the previous message of its queue or key is settled.
     ///
     /// # Errors
     ///
-    /// Only [permanent](ReceiveError::is_permanent) ones: all brokers reject the consumer or lack its group, or a topic does not exist. The consumer
-    /// keeps its queues, and a later call can succeed. Other failures are logged, and [`status`](Self::status) has them.
+    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer or do not know its group, a topic does not exist, or the consumer is closed. An open consumer keeps its queues, and a later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -234,15 +231,15 @@ impl GroupConsumer {
         receive(&self.source()).await.map(GroupDelivery)
     }
 
-    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
     ///
-    /// In an ordered consumer, a batch has consecutive messages of one queue, except for those whose key is in progress elsewhere. Later ones
-    /// wait until all of these are settled, and those that fail are repeated in their order. A batch ends once its bodies have
-    /// [`GroupConsumerBuilder::max_buffered_bytes`] after their decompression.
+    /// In an ordered consumer, a batch contains consecutive messages of one queue, except messages whose key is being processed elsewhere. Later messages wait until the whole batch is settled, and failed messages are redelivered in order.
+    ///
+    /// A batch is also complete once its decompressed bodies reach [`GroupConsumerBuilder::max_buffered_bytes`].
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next call.
     ///
     /// # Cancel safety
     ///
@@ -251,10 +248,9 @@ impl GroupConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. It stops waiting at a [`GroupConsumerBuilder::max_span`], and does not delay a
-    /// hand-over. In an ordered consumer, it does not wait for new messages while another queue has a backlog.
+    /// A batch may be larger than `max_buffered`. The wait ends early when [`GroupConsumerBuilder::max_span`] is reached, and never delays a hand-over. An ordered consumer does not wait for new messages while another queue has a backlog.
     ///
     /// # Errors
     ///
@@ -273,7 +269,7 @@ impl GroupConsumer {
         Ok(batch.into_iter().map(GroupDelivery).collect())
     }
 
-    /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
     ///
     /// # Cancel safety
     ///
@@ -286,23 +282,25 @@ impl GroupConsumer {
         })
     }
 
-    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
     ///
-    /// A message is finished when its future returns `Ok`. An error, a panic or the [`GroupConsumerBuilder::process_timeout`] is logged as by
-    /// [`PopConsumer::run`](crate::PopConsumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
-    /// chooses otherwise. A future is dropped when the time of a shutdown is up, or 5 s after a reset of the offsets. An ordered member, or one
-    /// with `before_release`, also drops it if it loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
+    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or exceeds the [`GroupConsumerBuilder::process_timeout`], the message is [retried](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError) chooses another action. The failure is logged as described for [`PopConsumer::run`](crate::PopConsumer::run).
     ///
-    /// Each future has a task to itself while it runs. One that blocks its thread delays other tasks, also those that renew locks: use `tokio::task::spawn_blocking`.
+    /// A running handler is cancelled by dropping its future:
+    ///
+    /// - when a shutdown runs out of time;
+    /// - 5 s after an offset reset;
+    /// - when the member loses the queue or the [`GroupConsumerBuilder::handover_timeout`] expires, but only if the member is ordered or uses `before_release`.
+    ///
+    /// Each running handler has its own task. A handler that blocks its thread delays other tasks, including those that renew queue locks, so move blocking work to `tokio::task::spawn_blocking`.
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error. The member keeps its
-    /// queues after an error: call `run` again, or shut it down.
+    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the consumer is closed, `run` returns `Ok`. The member keeps its queues after an error, so either call `run` again or shut the consumer down.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the messages in progress are stopped, and delivered again.
+    /// If the future is dropped, the running handlers are cancelled and their messages are redelivered.
     #[doc(alias("MessageListenerConcurrently", "MessageListenerOrderly"))]
     pub async fn run<F, E>(
         &self,
@@ -316,14 +314,13 @@ impl GroupConsumer {
         run(&self.source(), concurrency, process).await
     }
 
-    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at a time.
     ///
-    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
-    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
+    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the bad messages reach the dead-letter queue. The handler can also [report which messages failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
-    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    /// See [`run`](Self::run), also for cancel safety.
     #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
     pub async fn run_batches<F, E>(
         &self,
@@ -339,11 +336,9 @@ impl GroupConsumer {
         run_batches(&self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Continues each of `queues` at `position`. Returns those that it has not moved, because the member does not have them or is giving
-    /// them up.
+    /// Moves each of `queues` to `position`. Returns the queues that were not moved, because this member does not own them or is handing them over.
     ///
-    /// Buffered messages are dropped. Handlers of earlier messages run to their end, and their acks have no effect. The next commit has the
-    /// new offset. A position other than an offset is looked up first, and is forgotten if the queue changes its owner meanwhile.
+    /// Buffered messages are discarded. Handlers that are already running complete, but their acks have no effect. The next commit stores the new offset. A position other than an offset has to be looked up first, and is forgotten if the queue changes owner in the meantime.
     #[must_use = "queues of other members are not moved"]
     pub fn seek(
         &self,
@@ -364,27 +359,25 @@ impl GroupConsumer {
             .collect()
     }
 
-    /// Commits the offsets that have changed, without waiting for the [`GroupConsumerBuilder::commit_interval`]. Returns the results for
-    /// their queues. An offset that has failed is part of the next commit.
+    /// Commits the changed offsets now, without waiting for the [`GroupConsumerBuilder::commit_interval`]. Returns a result for each of these queues. A failed commit is retried with the next one.
     ///
-    /// The offset of a queue is that of its first unfinished message, so a handler cannot commit its own message.
+    /// The committed offset points to a queue's first unfinished message, so a handler cannot commit its own message.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, some of the offsets may be committed. The next commit repeats them.
+    /// If the future is dropped, some offsets may have been committed. The next commit sends them again.
     pub async fn commit(&self) -> OffsetResults<()> {
         commit::commit_changed(&self.0.member.fetcher).await
     }
 
-    /// Delivers no messages of `queues` until [`resume`](Self::resume), also if the member takes them later. It stays their owner, and keeps
-    /// what it has buffered.
+    /// Stops delivering messages from `queues` until [`resume`](Self::resume). This also applies to queues that are assigned to the member later. The member still owns paused queues, and keeps their buffered messages.
     ///
-    /// If a paused queue is handed over, the next owner repeats the messages that had overtaken an unfinished one. That is logged.
+    /// If a paused queue is handed over, the next owner redelivers any finished messages that follow an unfinished one. The member logs a warning in that case.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.0.member.fetcher.set_paused(queues, true);
     }
 
-    /// Continues `queues` after [`pause`](Self::pause) or [`pause_all`](Self::pause_all).
+    /// Resumes `queues` after [`pause`](Self::pause) or [`pause_all`](Self::pause_all).
     pub fn resume(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.0.member.fetcher.set_paused(queues, false);
     }
@@ -400,17 +393,18 @@ impl GroupConsumer {
         self.0.member.fetcher.update(|buffer| buffer.set_all_paused(false));
     }
 
-    /// Hands all queues over and leaves the group, in the background. Messages in progress get the [`GroupConsumerBuilder::handover_timeout`].
+    /// Hands over all queues and leaves the group, in the background. Messages in progress have the [`GroupConsumerBuilder::handover_timeout`] to finish.
     ///
-    /// [`receive`](Self::receive) still returns messages that others have overtaken, since the offset cannot pass them. Then it fails as closed.
+    /// [`receive`](Self::receive) still returns buffered messages that later messages of their queue have overtaken, because the offset cannot be committed past them. After that it returns [`ReceiveError::Closed`].
     pub fn close(&self) {
         close(&self.0.member, None);
     }
 
-    /// [Closes](Self::close) the consumer, and waits up to `bound` until it has finished its messages, committed, unlocked and left.
+    /// [Closes](Self::close) the consumer, and waits up to `bound` for it to finish its messages, commit, unlock its queues and leave the group.
     ///
-    /// Messages in progress are stopped a second before the bound, or after three quarters of a short one. Messages that others have overtaken
-    /// need [`run`](Self::run) or a receiver meanwhile. If none takes them for a second, they are left to the next owner, and counted.
+    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of a `bound` below 4 s.
+    ///
+    /// Keep [`run`](Self::run) or a `receive` loop going during the shutdown, so that the overtaken messages described at [`close`](Self::close) are processed. If nothing receives them for 1 s, they are left to the next owner and counted in the report.
     ///
     /// # Cancel safety
     ///
@@ -421,7 +415,7 @@ impl GroupConsumer {
     }
 }
 
-/// Starts the main task, unless it runs.
+/// Starts the main task, unless it is already running.
 fn start_task(member: &Arc<Member>) {
     member.client.ensure_running();
     member.client.tasks.ensure_running(&member.fetcher.task, || {
@@ -439,13 +433,13 @@ fn start_task(member: &Arc<Member>) {
 /// Closes the member, as [`Member::close`] does.
 fn close(member: &Arc<Member>, time: Option<Duration>) {
     if member.fetcher.window.read(|buffer| buffer.queues().next().is_some()) {
-        // The runtime of the main task may have ended, and only that task commits and releases the queues.
+        // The main task's runtime may have shut down, and only that task commits and releases the queues.
         start_task(member);
     }
     member.close(time);
 }
 
-/// Closes the member at once, and returns a future that waits for its end.
+/// Closes the member immediately, and returns a future that waits for its tasks and handlers.
 fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = GroupShutdownReport> {
     member.fetcher.deliveries.lost_acks.disable();
     close(&member, Some(stop_time(bound)));
@@ -471,7 +465,7 @@ impl DrainedConsumer for Member {
         boxed(fetcher.drain_with(bound, move || shut_down(self, bound)))
     }
 
-    /// Further handlers may begin until the last queue is released.
+    /// Tracks the main task, because new handlers may start until the last queue is released.
     fn processing(&self) -> &TaskTracker {
         &self.running
     }

@@ -1,4 +1,4 @@
-//! Following the route of a consumer's topic.
+//! Watches the route of a consumer's topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Returns the route every [`ROUTE_INTERVAL`], repeats failed lookups, and tells the monitor about both.
+/// Yields the route every [`ROUTE_INTERVAL`], retries failed lookups, and reports each result to the monitor.
 pub(super) struct RouteWatcher<'a> {
     routes: &'a Routes,
     monitor: &'a Monitor,
@@ -41,7 +41,7 @@ impl<'a> RouteWatcher<'a> {
             match self.try_next().await {
                 Ok(route) => {
                     if has_failed {
-                        // No receiver is told that the topic is missing after it was found.
+                        // Clear the stored error, so that no receiver reports a missing topic after it has been found.
                         drop(window.take_failure());
                     }
                     return route;
@@ -52,8 +52,7 @@ impl<'a> RouteWatcher<'a> {
         }
     }
 
-    /// Waits for the next route, which may be the same, or a permanent error. The caller adds the sources of a route to the monitor before it
-    /// calls again. Cancel safe.
+    /// Waits for the next route, which may be unchanged, or for a permanent error. Before calling again, the caller must register the tasks that read from the route's brokers with the monitor. Cancel safe.
     pub(super) fn try_next(&mut self) -> SyncBoxFuture<'_, Result<Arc<TopicRoute>, ReceiveError>> {
         boxed_sync(async move {
             if self.has_route {
@@ -88,7 +87,7 @@ impl<'a> RouteWatcher<'a> {
         })
     }
 
-    /// Makes the next check without a wait.
+    /// Makes the next check due immediately.
     pub(super) const fn check_now(&mut self) {
         self.next_check = None;
     }

@@ -54,7 +54,7 @@ pub(crate) struct ConsumerSettings {
     pub(super) is_optional: bool,
 }
 
-/// A function of the application that completes the span in which a message is processed.
+/// An application callback that adds to the span in which a message is processed.
 pub(crate) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
 
 type OnUnreadable = Arc<dyn Fn(&CorruptMessage) + Send + Sync>;
@@ -133,8 +133,7 @@ impl ConsumerSettings {
         }
     }
 
-    /// The messages in a response of `broker`, under the names that the application uses. If only the body of a message is
-    /// corrupt, the error comes later, when the message is unpacked.
+    /// Decodes the messages in a response from `broker`, and strips their namespace. A corrupt body is reported only later, when its message is unpacked.
     pub(super) fn messages(
         &self,
         body: Bytes,
@@ -147,7 +146,7 @@ impl ConsumerSettings {
         })
     }
 
-    /// The messages of a pull of `queue`, if the application gets all of them and they can stay in their response.
+    /// Returns the pulled messages as views into the response. `None` if the filter rejects any of them, or the response cannot be retained.
     pub(super) fn in_response(&self, body: &Bytes, queue: &MessageQueue) -> Option<Vec<BufferedMessage>> {
         if body.len() > (self.limits.bytes / KEPT_RESPONSE_DIVISOR).min(MAX_KEPT_RESPONSE) {
             return None;
@@ -157,7 +156,7 @@ impl ConsumerSettings {
         })
     }
 
-    /// Whether the application gets `message`, or is told that it cannot be read.
+    /// Whether `message` matches the filter. A corrupt message always does, so that it is reported.
     pub(super) fn accepts(&self, message: &PackedMessage) -> bool {
         message.is_corrupt() || self.filter.accepts(|| message.header.tag())
     }
@@ -169,7 +168,7 @@ impl fmt::Debug for ConsumerSettings {
     }
 }
 
-/// Calls the function that the application has given as `setting`. Its panic does not end a task of the consumer.
+/// Runs the application callback named `setting`. A panic is caught and logged, so that it cannot kill a consumer task.
 pub(super) fn guarded<T>(setting: &str, call: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(call))
         .inspect_err(|_| tracing::error!(setting, "a function of the application has panicked"))
@@ -185,7 +184,7 @@ pub(super) const fn check(
     if is_valid { Ok(()) } else { Err(BuildError::Setting { setting, reason }) }
 }
 
-/// A response that is kept frees its bytes all at once. So it may only be a small part of the buffer.
+/// A retained response is freed only as a whole, so it may take up at most this fraction of the buffer.
 const KEPT_RESPONSE_DIVISOR: usize = 128;
-/// A longer response is not kept. Its messages are large, so their bytes cost more than their decoding.
+/// Larger responses are not retained. Their messages are large, so memory matters more than decoding time.
 const MAX_KEPT_RESPONSE: usize = 128 << 10;

@@ -23,14 +23,14 @@ use crate::{
     runtime::futures::{SyncBoxFuture, boxed_sync},
 };
 
-/// The batches that have begun and are not complete. Dropping the collector puts their messages back.
+/// The batches that are still filling. Dropping the collector drops each [`Filling`], which returns its messages to the buffer.
 pub(super) struct BatchCollector<'a, S: DeliverySource> {
     source: &'a S,
     limit: BatchLimit,
     filling: FuturesUnordered<SyncBoxFuture<'a, Vec<S::Delivery>>>,
     /// Whether another batch may begin while these are filling.
     may_overlap: bool,
-    /// The concurrency within which these batches have their handlers reserved.
+    /// The concurrency limit under which handlers were reserved for these batches.
     concurrency: usize,
 }
 
@@ -55,7 +55,7 @@ impl<'a, S: DeliverySource> BatchCollector<'a, S> {
         loop {
             let concurrency = run_limit.get();
             if concurrency < mem::replace(&mut self.concurrency, concurrency) {
-                // The handlers that were reserved for these batches may no longer be allowed.
+                // The limit was lowered, so the reserved handlers may no longer be available. Dropping the batches returns their messages to the buffer.
                 self.filling.clear();
             }
             let may_begin = self.may_overlap || self.filling.is_empty();

@@ -1,5 +1,4 @@
-//! How many handlers a consumer may run: as many as each run was started with, or as the application has set
-//! since.
+//! The limit on concurrent handlers. Each `run` call starts with its own limit, and `set_concurrency` overrides the limits of all calls, from any thread.
 
 use std::{
     future::poll_fn,
@@ -17,20 +16,20 @@ use crate::runtime::sync::Mutex;
 
 #[derive(Debug, Default)]
 pub(crate) struct Concurrency {
-    /// Zero until it is set.
+    /// The value of `set_concurrency`, or zero if it was never called.
     limit: AtomicUsize,
     runs: Mutex<Vec<Arc<RunEntry>>>,
 }
 
 #[derive(Debug)]
 struct RunEntry {
-    /// The number that the run was started with.
+    /// The `concurrency` argument of the run.
     initial: NonZeroUsize,
     /// Woken by a change of the limit. Unlike the waiter of a `Notify`, it is not removed after each message.
     waker: AtomicWaker,
 }
 
-/// The limit of one run. Counts the run until it is dropped.
+/// The limit of one run. Dropping it unregisters the run.
 pub(super) struct RunLimit<'a> {
     concurrency: &'a Concurrency,
     run: Arc<RunEntry>,
@@ -51,7 +50,7 @@ impl Concurrency {
         RunLimit { concurrency: self, run }
     }
 
-    /// How many handlers may run in all.
+    /// Returns the sum of the limits of all runs.
     pub(crate) fn of_all_runs(&self) -> usize {
         self.runs.lock().iter().map(|run| self.of_run(run)).fold(0, usize::saturating_add)
     }
@@ -66,7 +65,7 @@ impl RunLimit<'_> {
         self.concurrency.of_run(&self.run)
     }
 
-    /// Waits for `poll` as long as the limit is the one that the caller has `seen`. `None` after a change.
+    /// Drives `poll` while the limit equals `seen`. Returns `None` if the limit changes.
     pub(super) fn while_at<T>(
         &self,
         seen: usize,
@@ -80,7 +79,7 @@ impl RunLimit<'_> {
                 return Poll::Ready(Some(output));
             }
             self.run.waker.register(cx.waker());
-            // A change just before the registration has woken nobody.
+            // Check again, because a change just before the registration did not wake this task.
             if self.get() == seen { Poll::Pending } else { Poll::Ready(None) }
         })
     }

@@ -1,4 +1,4 @@
-//! Processing messages with a function of the application, for all kinds of consumer. `run.rs` has the loop that uses these parts.
+//! The parts that execute an application's message handler, for all kinds of consumer. The loop in `run.rs` uses them.
 
 pub(crate) mod call;
 pub(crate) mod context;

@@ -1,4 +1,4 @@
-//! The messages that the application has received and not settled. The shutdown of a client waits for them.
+//! Counts the messages that the application has received but not yet settled, so that a client shutdown can wait for them.
 
 use std::{
     pin::Pin,
@@ -39,6 +39,7 @@ impl HeldMessages {
     async fn all_settled(&self) {
         self.is_awaited.store(true, SeqCst);
         loop {
+            // Created before the check, so that a notification in between is not missed.
             let settled = self.settled.notified();
             if self.count.load(SeqCst) == 0 {
                 return;

@@ -1,4 +1,4 @@
-//! The warning about acks that end with their runtime, as when `main` returns without a shutdown.
+//! Warns about acks that are lost when their runtime shuts down, for example when `main` returns without awaiting `shutdown`.
 
 use std::sync::Once;
 
@@ -13,7 +13,7 @@ impl Default for LostAcksWarning {
 }
 
 impl LostAcksWarning {
-    /// Called by a shutdown, whose report counts what was not confirmed.
+    /// Suppresses the warning during a shutdown, whose report counts unconfirmed acks instead.
     pub(crate) fn disable(&self) {
         self.0.call_once(|| ());
     }

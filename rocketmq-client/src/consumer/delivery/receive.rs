@@ -1,5 +1,11 @@
-//! Receiving single messages and batches from any kind of consumer. `fetch/receive.rs` and `pop/receive.rs`
-//! implement [`DeliverySource`].
+//! Takes single messages and batches out of a consumer's buffer.
+//!
+//! The public `receive` methods of all consumers call [`receive`] and [`receive_batch`]. `run_batches` uses [`Filling`] directly. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`] over their buffers, which background tasks fill.
+//!
+//! A batch holds messages across awaits, so two things keep them from being lost:
+//!
+//! - If the future is dropped, the `Drop` of [`Filling`] returns them to the buffer.
+//! - If the future is kept but no longer polled, a close can still reclaim them, because they are deposited in the consumer's `WaitingBatches` during each wait.
 
 use std::{
     mem,
@@ -20,14 +26,14 @@ use crate::{
     runtime::time::until,
 };
 
-/// The buffer of a consumer, as receivers use it.
+/// The receiving side of a consumer's buffer.
 pub(crate) trait DeliverySource: Sync {
     type Delivery: Deref<Target = ReceivedMessage> + Send + Sync + 'static;
     type Supervisor: Supervisor<Delivery = Self::Delivery>;
 
     /// Waits for the next message. Cancel safe.
     ///
-    /// It is `Sync`, because released public futures that await it are.
+    /// The future is `Sync` because the public futures that await it are `Sync` in released versions.
     fn next(
         &self,
         receiver: Receiver,
@@ -40,13 +46,13 @@ pub(crate) trait DeliverySource: Sync {
         batch: &mut Batch<Self::Delivery>,
     ) -> impl Future<Output = Result<(), ReceiveError>> + Send + Sync;
 
-    /// Adds the buffered messages that may join `batch`, and puts back those that may no longer be delivered.
-    /// Returns whether waiting can bring more.
+    /// Adds the buffered messages that may join `batch`, and returns to the buffer any that may no longer be delivered. Returns whether waiting could add more messages.
     fn fill(&self, batch: &mut Batch<Self::Delivery>) -> bool;
 
-    /// Until when a batch that begins with `first` may `wait` for more. `None` for no limit.
+    /// Returns when a batch that starts with `first` must stop waiting, at most `wait` from now. `None` means no deadline.
     fn batch_deadline(&self, first: &Self::Delivery, wait: Duration) -> Option<Instant>;
 
+    /// The total size of decompressed bodies at which a batch is full.
     fn max_batch_bytes(&self) -> usize;
 
     /// The limit on the messages per second.
@@ -60,13 +66,13 @@ pub(crate) trait DeliverySource: Sync {
     /// Takes back messages that the application has not seen.
     fn put_back(&self, deliveries: Vec<Self::Delivery>);
 
-    /// Passes a message to the application, which has to settle it.
+    /// Marks a message as held by the application, which now has to settle it: ack, retry or dead-letter it.
     fn lend(&self, delivery: &mut Self::Delivery);
 
     /// The spans and metrics of the consumer's first topic.
     fn observer(&self) -> &ConsumerObserver;
 
-    /// Whether the topic of a receive is only known once it has a message. A retry topic counts as a topic.
+    /// Whether the consumer reads several topics, counting the retry topic. If so, the topic of a receive span is unknown until a message arrives.
     fn has_several_topics(&self) -> bool;
 
     fn supervisor(&self) -> &Arc<Self::Supervisor>;
@@ -92,8 +98,7 @@ pub(crate) struct BatchLimit {
 }
 
 impl BatchLimit {
-    /// Only the first message of a batch waits for the `rate`, so a batch has at most the messages of one
-    /// second.
+    /// Returns the batch size under the rate limit. Only a batch's first message is throttled, so a batch is capped at one second's worth of messages.
     fn max_at(self, rate: Option<NonZeroU32>) -> NonZeroUsize {
         match rate.map(NonZeroUsize::try_from) {
             Some(Ok(rate)) => self.max.min(rate),
@@ -136,12 +141,12 @@ impl<D: Deref<Target = ReceivedMessage>> Batch<D> {
     }
 }
 
-/// A batch from its first message until it is complete. Dropping it puts the messages back.
+/// A batch from its first message until it is complete. Dropping it returns the messages to the buffer.
 pub(super) struct Filling<'a, S: DeliverySource> {
     source: &'a S,
     limit: BatchLimit,
     batch: Batch<S::Delivery>,
-    /// Set while the messages of the batch are among the waiting batches.
+    /// Set while the messages are deposited in `WaitingBatches`. `batch` is empty during that time.
     deposited: Option<BatchId>,
 }
 
@@ -154,6 +159,7 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
     ) -> Result<Self, ReceiveError> {
         let max = limit.max_at(source.max_rate());
         let batch = Batch { deliveries: Vec::new(), bytes: 0, max, max_bytes: source.max_batch_bytes() };
+        // Built before the await, so that its `Drop` covers cancellation and errors.
         let mut filling = Self { source, limit, batch, deposited: None };
         source.begin_batch(receiver, &mut filling.batch).await?;
         Ok(filling)
@@ -173,6 +179,7 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
             let batch = &mut self.batch;
             // The rate may have changed during a wait.
             batch.max = limit.max_at(source.max_rate());
+            // Subscribe before filling, so that a message that arrives in between ends the wait.
             let changed = source.changed();
             let may_grow = source.fill(batch);
             if !may_grow || batch.is_full() {
@@ -187,6 +194,7 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
             }
             self.wait(deadline, changed).await;
         }
+        // Leaves nothing for `Drop` to put back.
         mem::take(&mut self.batch.deliveries)
     }
 
@@ -194,12 +202,14 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
     /// messages back.
     async fn wait(&mut self, deadline: Option<Instant>, change: Notified<'_>) {
         self.deposited = self.source.deliveries().waiting_batches.deposit(&mut self.batch.deliveries);
+        // A closed consumer refuses the deposit. The batch then keeps its messages and does not wait.
         if self.deposited.is_some() {
             until(deadline, change).await;
             self.withdraw();
         }
     }
 
+    /// Moves deposited messages back into the batch.
     fn withdraw(&mut self) {
         let Some(id) = self.deposited.take() else { return };
         self.batch.deliveries = match self.source.deliveries().waiting_batches.withdraw(id) {
@@ -221,7 +231,7 @@ impl<S: DeliverySource> Drop for Filling<'_, S> {
 
 /// Waits for a message for the application. Cancel safe.
 pub(crate) async fn receive<S: DeliverySource>(source: &S) -> Result<S::Delivery, ReceiveError> {
-    // A receiver that always finds a message must not keep the requests from its thread.
+    // Yield now and then: a receiver that always finds a message would starve the other tasks on its thread.
     consume_budget().await;
     let receiving = begin_receive(source);
     let span = receiving.span.clone();
@@ -253,7 +263,7 @@ pub(crate) async fn receive_batch<S: DeliverySource>(
     received
 }
 
-/// Begins the span and the measurement of a receive.
+/// Starts the span and the duration metric of a receive call.
 fn begin_receive(source: &impl DeliverySource) -> ObservedOperation<'_> {
     if source.has_several_topics() {
         source.observer().begin_receive_without_topic()
@@ -262,7 +272,7 @@ fn begin_receive(source: &impl DeliverySource) -> ObservedOperation<'_> {
     }
 }
 
-/// Ends the span and the measurement of a receive. Both describe the `first` message of its `result`.
+/// Completes the span and the duration metric of a receive call. Both describe `first`, the first message of `result`.
 fn end_receive<S: DeliverySource, T>(
     source: &S,
     receiving: ObservedOperation<'_>,
@@ -272,12 +282,14 @@ fn end_receive<S: DeliverySource, T>(
     let Some(first) = first else { return receiving.end(result) };
     receiving.add_message(first);
     if source.has_several_topics() {
+        // The topic is known only now, so attribute the call to that topic's observer.
         source.supervisor().context(first).operations.adopt(receiving).end(result);
     } else {
         receiving.end(result);
     }
 }
 
+/// Counts the message as consumed, and marks it as held by the application.
 fn lend<S: DeliverySource>(source: &S, delivery: &mut S::Delivery) {
     source.supervisor().context(delivery).operations.consumed();
     source.lend(delivery);
@@ -290,12 +302,12 @@ async fn next_batch<S: DeliverySource>(
 ) -> Result<Vec<S::Delivery>, ReceiveError> {
     loop {
         let batch = Filling::begin(source, Receiver::Application, limit).await?.complete().await;
+        // An empty batch means that the consumer took the messages back, so start over.
         if !batch.is_empty() {
             return Ok(batch);
         }
     }
 }
 
-/// How long a closed consumer keeps messages for a receiver that does not ask for them. The application may
-/// no longer poll its future.
+/// How long a closed consumer waits for a receiver to take its remaining messages. The wait is limited because the application may have stopped polling.
 pub(crate) const RECEIVER_WAIT: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
-//! What becomes of a failed message, for all consumers: it comes again or becomes a dead letter.
+//! Retries and dead letters, for all consumers.
 //!
-//! [`RetryPolicy`] chooses between the two, and the delay. [`RetrySender`] then stores the message at one of the brokers that `copy_brokers`
-//! lists. Only after that may the consumer pass its offset or ack it.
+//! [`RetryPolicy`] chooses between the two, and sets the delay. [`RetrySender`] then stores the message at one of the brokers that `copy_brokers` lists. Only then may the consumer ack the message or commit past it.
 
 mod copy_brokers;
 mod policy;

@@ -89,9 +89,11 @@ where
     loop {
         let next = collector.next(&run.limit, &mut run.workers);
         let deliveries = match answering(&mut requests, &mut process, next).await {
+            // The consumer took the messages back while the batch was filling.
             Ok(deliveries) if deliveries.is_empty() => continue,
             Ok(deliveries) => deliveries,
             Err(error) => {
+                // Returns incomplete batches to the buffer before waiting for the handlers.
                 drop(collector);
                 return answering(&mut requests, &mut process, run.end(error)).await;
             }
@@ -158,9 +160,7 @@ impl<'a, S: DeliverySource, F, D: AsRef<[S::Delivery]>> Run<'a, S, F, D> {
         Self { source, limit, counters: source.deliveries().counters.of_run(), workers: WorkerPool::new() }
     }
 
-    /// Waits until a further handler may run, and then for `next`, which has to be cancel safe: both waits
-    /// begin anew if the application changes the concurrency. As long as there is room, a handler that ends
-    /// does not wake the loop.
+    /// Waits for a free handler slot, and then for `next`. `next` must be cancel safe, because both waits restart if the application changes the concurrency. While a slot is free, a finishing handler does not wake the loop.
     async fn when_room<N: Future>(&mut self, mut next: impl FnMut() -> N) -> N::Output {
         consume_budget().await;
         loop {
@@ -208,7 +208,7 @@ impl<'a, S: DeliverySource, F, D: AsRef<[S::Delivery]>> Run<'a, S, F, D> {
         Some(Job { call, deliveries, in_progress, token })
     }
 
-    /// Waits for the handlers, and returns the result of the run. A close is no error.
+    /// Waits for the handlers, and returns the run's result. A closed consumer yields `Ok`.
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {
         self.workers.finish().await;
         self.source.supervisor().counted(&self.counters).await;

@@ -1,4 +1,4 @@
-//! A run that lives in a task of its own.
+//! The handle of a spawned `run`.
 
 use std::{
     pin::Pin,
@@ -10,10 +10,9 @@ use tokio::task::JoinHandle;
 use super::handler::report::ConsumerReport;
 use crate::{consumer::error::ReceiveError, runtime::tasks::joined};
 
-/// The task of [`spawn`](crate::MessageConsumer::spawn) or [`spawn_batches`](crate::MessageConsumer::spawn_batches).
+/// A handle to the task started by [`spawn`](crate::MessageConsumer::spawn) or [`spawn_batches`](crate::MessageConsumer::spawn_batches).
 ///
-/// The run goes on whether the handle is awaited, kept or dropped, until its consumer is closed. Awaiting the handle returns what
-/// [`run`](crate::MessageConsumer::run) does, or [`ReceiveError::Closed`] if the task was aborted. That is cancel safe.
+/// The task runs until its consumer is closed or a permanent error occurs, even if this handle is dropped. Awaiting the handle returns the result of [`run`](crate::MessageConsumer::run), or [`ReceiveError::Closed`] if the task was aborted. Awaiting is cancel safe.
 #[derive(Debug)]
 #[must_use = "a permanent error ends the run, and only this handle and the log tell of it"]
 pub struct RunHandle(JoinHandle<Result<ConsumerReport, ReceiveError>>);
@@ -29,12 +28,12 @@ impl RunHandle {
         }))
     }
 
-    /// Stops the run and its handlers at once. Their messages are delivered again, and the consumer stays open.
+    /// Aborts the task and its handlers. Their messages are redelivered, and the consumer stays open.
     pub fn abort(&self) {
         self.0.abort();
     }
 
-    /// Whether the run has ended.
+    /// Returns whether the task has finished.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         self.0.is_finished()

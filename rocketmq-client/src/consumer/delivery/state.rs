@@ -1,4 +1,4 @@
-//! What each engine keeps about the messages that have left its buffer.
+//! The state that each engine keeps about messages that have left its buffer.
 
 use std::sync::Arc;
 
@@ -10,8 +10,7 @@ use super::{
 };
 use crate::consumer::status::load::Outcomes;
 
-/// An engine keeps this where its deliveries reach it, since an ack can outlive the handles of its consumer.
-/// So the drop of this value must not close anything.
+/// Deliveries keep this state alive, because an ack can outlive the consumer's handles. Dropping it must therefore not close anything.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryState {
     pub(crate) waiting_batches: WaitingBatches,

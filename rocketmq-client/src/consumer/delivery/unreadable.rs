@@ -10,8 +10,7 @@ use crate::{consumer::settings::ConsumerSettings, message::received::CorruptMess
 
 /// Logs `text`, counts the message, and calls the application's `on_unreadable`.
 ///
-/// Many messages share a log line, but the application gets each one. A panic of the application does not reach the caller, which has other
-/// messages to deliver.
+/// Log lines are aggregated, but the callback sees every message. Its panics are caught, because the caller has other messages to deliver.
 pub(crate) fn report(
     error: &CorruptMessage,
     text: &'static str,

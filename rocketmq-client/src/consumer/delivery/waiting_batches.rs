@@ -1,12 +1,12 @@
-//! The batches that wait for more messages, where a shutdown can reach them.
+//! Stores the messages of batches that are waiting to fill (see `receive.rs`), so that a shutdown can reclaim them.
 
 use std::{any::Any, collections::BTreeMap, mem};
 
 use crate::runtime::sync::Mutex;
 
-/// An application may keep the future of a batch without polling it. So the future leaves its messages here while it waits.
+/// An application may keep a batch future without polling it, so the future deposits its messages here while it waits.
 ///
-/// The type of the deliveries is erased, because they refer to the consumer that has this value.
+/// The delivery type is erased, because deliveries refer to the consumer that owns this value.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingBatches(Mutex<State>);
 
@@ -42,7 +42,7 @@ impl WaitingBatches {
         self.0.lock().batches.remove(&id)
     }
 
-    /// Returns all batches, and takes no more.
+    /// Removes and returns all batches, and refuses later deposits.
     pub(crate) fn close(&self) -> Vec<WaitingBatch> {
         let mut state = self.0.lock();
         state.is_closed = true;

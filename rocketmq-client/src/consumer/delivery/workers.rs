@@ -1,4 +1,4 @@
-//! The tasks that run the handlers of one run.
+//! The pool of tasks that execute handlers. Each loop in `run.rs` owns one pool.
 //!
 //! Starting and ending a task costs more than a quick handler, so a task takes one job after the other. There
 //! is no queue of jobs: each goes to an idle worker or to a new one, and never waits for another job.
@@ -27,7 +27,7 @@ pub(super) struct WorkerPool<J> {
     next_dismissal: Option<Pin<Box<Sleep>>>,
 }
 
-/// The side of the pool that a task has.
+/// A worker task's handle to the pool.
 pub(super) struct Worker<J> {
     state: Arc<Mutex<PoolState<J>>>,
     mailbox: Arc<Mutex<Mailbox<J>>>,
@@ -68,7 +68,7 @@ impl<J> WorkerPool<J> {
         while let Some(idle) = self.take_idle() {
             let mut mailbox = idle.mailbox.lock();
             if matches!(*mailbox, Mailbox::Closed) {
-                // The worker has ended with its runtime.
+                // The worker was dropped when its runtime shut down.
                 continue;
             }
             *mailbox = Mailbox::Full(job);
@@ -79,11 +79,11 @@ impl<J> WorkerPool<J> {
         self.state.lock().workers += 1;
         let mailbox = Arc::new(Mutex::new(Mailbox::Full(job)));
         let worker = Worker { state: Arc::clone(&self.state), mailbox, is_busy: false };
-        // Tokio copies the room for a task's future about ten times, which costs more than this allocation.
+        // Tokio moves a task's future about ten times, which costs more than boxing it.
         self.tasks.spawn(Box::pin(work(worker)));
     }
 
-    /// The worker that was busy last, whose memory is most likely still in the cache.
+    /// Takes the most recently used idle worker, whose memory is most likely still cached.
     fn take_idle(&self) -> Option<IdleWorker<J>> {
         self.state.lock().idle.pop()
     }
@@ -135,8 +135,7 @@ impl<J> WorkerPool<J> {
 }
 
 impl<J> Worker<J> {
-    /// Ends the last job, and waits for the next one. `None` if the worker has to end. The worker's task has
-    /// to await this directly, since only the waker of the first poll is kept.
+    /// Marks the previous job as done, and waits for the next. Returns `None` if the worker should exit. The worker's task must await this directly, because only the first poll's waker is kept.
     pub(super) fn next(&mut self) -> impl Future<Output = Option<J>> {
         poll_fn(|cx| {
             if mem::take(&mut self.is_busy) {
@@ -151,7 +150,7 @@ impl<J> Worker<J> {
                     self.is_busy = true;
                     Poll::Ready(Some(job))
                 }
-                // An earlier job has left a timer or a waker behind.
+                // A spurious wake-up, from a timer or waker that an earlier job left behind.
                 Mailbox::Empty => Poll::Pending,
                 Mailbox::Closed => Poll::Ready(None),
             }
@@ -159,10 +158,10 @@ impl<J> Worker<J> {
     }
 }
 
-/// A worker that panics or is aborted gives up its place, too.
+/// Frees the worker's slot, even if the worker panicked or was aborted.
 impl<J> Drop for Worker<J> {
     fn drop(&mut self) {
-        // The drop of a job runs the application's code, so it comes last, and under no lock.
+        // Dropping a job runs application code, so the job is dropped last, with no lock held.
         let _unstarted = mem::replace(&mut *self.mailbox.lock(), Mailbox::Closed);
         let mut state = self.state.lock();
         state.workers -= 1;
@@ -178,6 +177,7 @@ fn unlock_and_wake<J>(mut state: MutexGuard<'_, PoolState<J>>) {
     }
 }
 
+/// How often idle workers are stopped. A busy consumer reuses its workers, and an idle one frees them within this time.
 const DISMISSAL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -14,7 +14,9 @@ use crate::{
     protocol::route::TopicRoute,
 };
 
-/// Divides the queues of a topic. Members do not negotiate: each one calculates its own share, so all need the same strategy.
+/// Assigns the queues of a topic to the members of a group.
+///
+/// Members do not negotiate. Each member calculates its own share, so all must use the same strategy.
 ///
 /// # Examples
 ///
@@ -32,23 +34,24 @@ use crate::{
 /// ```
 #[doc(alias("AllocateMessageQueueStrategy", "rebalance"))]
 pub trait AllocationStrategy: Send + Sync + 'static {
-    /// Returns the share of `member`, which is one of `members`. Queues that are not in `queues` are ignored.
+    /// Returns the queues assigned to `member`, which is one of `members`. Returned queues that are not in `queues` are ignored.
     ///
-    /// Both lists are sorted as Java sorts them, and topics have their namespace. An id that brokers list twice is in `members` twice.
-    /// The method should not block. After a panic the share stays as it is.
+    /// Both lists are sorted as the Java client sorts them, and topic names include their namespace. An id that brokers list twice appears twice in `members`.
+    ///
+    /// This method should not block. If it panics, the assignment stays unchanged.
     fn allocate(&self, member: &str, members: &[String], queues: &[MessageQueue]) -> Vec<MessageQueue>;
 }
 
-/// The strategies of Java's client, with the same results.
+/// The allocation strategies of the Java client. They produce the same assignments as in Java.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Allocation {
-    /// Each member gets adjacent queues, and the first members one more (`AVG`). The default here, in Java and in Go.
+    /// Each member gets a range of adjacent queues, and the first members get one extra queue if there is a remainder (`AVG`). The default here, in Java and in Go.
     #[default]
     Average,
-    /// The queues are dealt out one by one (`AVG_BY_CIRCLE`).
+    /// Queues are assigned round-robin (`AVG_BY_CIRCLE`).
     Circular,
-    /// A ring with ten points per member (`CONSISTENT_HASH`): few queues move, and shares are uneven. Go's ring is another one.
+    /// A hash ring with ten points per member (`CONSISTENT_HASH`). A rebalance moves few queues, but the shares are uneven. The Go client uses a different ring.
     ConsistentHash,
 }
 
@@ -91,11 +94,11 @@ pub(super) fn sorted_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<Message
     queues
 }
 
-/// The members that any of the brokers lists, in Java's order. One broker alone may have restarted, and know only some.
+/// Returns the union of the brokers' member lists, in Java's order. A single list is not enough: a restarted broker may know only some members.
 pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -> Vec<String> {
     let mut entries = BTreeSet::new();
     for list in lists {
-        // The others give a share to each entry of an id that is listed twice.
+        // Keep duplicates, because the other members assign a share to each entry of an id that is listed twice.
         let mut counts = HashMap::new();
         entries.extend(list.iter().map(|id| (id, counts.entry(id).or_insert(0usize..).next())));
     }
@@ -104,7 +107,7 @@ pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -
     members
 }
 
-/// The share of `member` in `queues`, which the strategy sees with their `namespace`. `None` if it has panicked.
+/// Returns the queues assigned to `member`, or `None` if the strategy panicked. The strategy sees topic names with their `namespace`.
 pub(super) fn share(
     strategy: &dyn AllocationStrategy,
     namespace: &Namespace,

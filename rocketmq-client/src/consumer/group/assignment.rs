@@ -1,7 +1,15 @@
-//! Taking, keeping and releasing the queues of one broker.
+//! The task that acquires, keeps and releases a member's queues at one broker.
 //!
-//! One task sends the locks and unlocks, one after the other, and unlocks a queue only after its last commit. So no request overtakes
-//! another. Each broker has its own task, so no broker delays the others.
+//! The main task (`rebalance.rs`) spawns one [`BrokerAssignment`] per broker, and sends it each [`Change`] of the member's *share*, the queues that the member should own. A queue then goes through these steps:
+//!
+//! 1. As a [`PendingQueue`], it waits for the previous owner to unlock it.
+//! 2. As a [`QueueOwnership`], it is read by a puller task. Each lock renewal extends its [`QueueLease`], the time for which the member trusts that it owns the queue.
+//! 3. After leaving the share, it drains, and the commit task commits its last offset.
+//! 4. It is removed from the buffer and unlocked.
+//!
+//! An ordered member (`Member::needs_locks`) never reads a queue without its lock. For an unordered member the lock is advisory, and only prevents duplicates during a hand-over.
+//!
+//! This task sends locks and unlocks sequentially, and unlocks a queue only after its last commit, so these requests cannot overtake each other. With one task per broker, a slow broker does not delay the others.
 
 mod locks;
 mod ownership;
@@ -54,7 +62,7 @@ pub(super) struct BrokerAssignment {
     locks: Locks,
     pending: BTreeMap<MessageQueue, PendingQueue>,
     owned: BTreeMap<MessageQueue, QueueOwnership>,
-    /// The commit loop, and the task of each queue.
+    /// The commit task, and the puller of each queue. Dropping the set aborts them when `run` returns.
     tasks: JoinSet<()>,
     /// The connection of the last renewal. A new connection may mean that the broker has restarted and lost its locks.
     connection: Option<PendingRequestOwner>,
@@ -75,7 +83,7 @@ impl BrokerAssignment {
         }
     }
 
-    /// Applies the `changes` of the share. Ends when the member is closed and its queues are released.
+    /// Applies `changes` until the member is closed and all its queues are released.
     pub(super) async fn run(mut self, mut changes: mpsc::UnboundedReceiver<Vec<Change>>) {
         let mut stop_at = self.member.stop_at.subscribe();
         let signals = self.member.fetcher.broker(&self.broker);
@@ -101,15 +109,17 @@ impl BrokerAssignment {
                 }
             }
             self.locks.unlock().await;
+            // A closed member needs its locks only while a queue is draining or `before_release` is running.
             if !is_closed || self.owned.values().any(QueueOwnership::is_in_use) {
                 self.renew().await;
             }
-            // A change that has arrived meanwhile may take a pending queue away again.
+            // A change that arrived during the requests above may revoke a pending queue, so apply it first.
             if changes.is_empty() {
                 self.acquire().await;
             }
             tokio::select! {
                 Some(more) = changes.recv() => self.apply(more),
+                // Another task has made progress on a hand-over, such as the last commit or `before_release`.
                 () = signals.progress.notified() => {}
                 _ = stop_at.changed() => {}
                 () = sleep_until(self.next_step()) => {}
@@ -117,10 +127,10 @@ impl BrokerAssignment {
         }
     }
 
-    /// Continues the queues of an earlier task, whose runtime has ended. Their positions and leases are still in the buffer.
+    /// Takes over the queues of an earlier task whose runtime has shut down. Their positions and leases are still in the buffer.
     fn adopt(&mut self) {
         for queue in self.member.fetcher.queues(|queue| *queue.name.broker() == *self.broker) {
-            // The pull of the earlier task may still be held.
+            // The broker may still hold the earlier task's long poll.
             queue.update(|state| state.stored.lose_contact(Instant::now()));
             self.tasks.spawn(puller::run(queue.clone()));
             let name = queue.name.clone();
@@ -134,13 +144,16 @@ impl BrokerAssignment {
         for change in changes {
             match change {
                 Change::Take(pending) => match self.owned.get_mut(&pending.queue) {
+                    // The queue has returned to the share during its hand-over.
                     Some(owned) => owned.keep(),
                     None => drop(self.pending.insert(pending.queue.clone(), *pending)),
                 },
                 Change::GiveUp(queue) => match self.owned.get_mut(&queue) {
+                    // This only starts the hand-over. `remove_released` completes it.
                     Some(owned) => owned.give_up(),
                     None => {
                         self.pending.remove(&queue);
+                        // The broker may have granted the lock even though the queue was still pending.
                         self.locks.abandon(queue);
                     }
                 },
@@ -148,6 +161,7 @@ impl BrokerAssignment {
         }
     }
 
+    /// Returns when the loop must run again if nothing wakes it.
     fn next_step(&self) -> Instant {
         let steps = self.owned.values().filter_map(QueueOwnership::next_step);
         steps
@@ -173,6 +187,7 @@ impl BrokerAssignment {
                 self.locks.abandon(queue.clone());
             }
             if owned.is_wanted && !member.fetcher.closing.is_cancelled() {
+                // The queue was lost, or returned to the share after its release, so acquire it again.
                 self.pending
                     .insert(queue.clone(), PendingQueue::new(member, queue.clone(), owned.queue.id.topic));
             }
@@ -232,7 +247,7 @@ impl BrokerAssignment {
         }
     }
 
-    /// Asks for the locks of the pending queues, and starts to pull those that the member may take.
+    /// Requests the locks of the pending queues, and starts pulling the queues that the member may take.
     async fn acquire(&mut self) {
         if self.pending.values().all(|pending| Instant::now() < pending.next_attempt) {
             return;
@@ -247,6 +262,7 @@ impl BrokerAssignment {
             self.locks.lock(queues.collect()).await
         };
         let member = &self.member;
+        // The round trips needed to read all offsets at this broker, given the limit on concurrent reads.
         let rounds = (self.pending.len() + self.owned.len()) / member.client.reads.max();
         let mut taken = Vec::new();
         let mut pulls = Vec::new();
@@ -279,21 +295,23 @@ impl BrokerAssignment {
             false
         });
         self.announce("on_assigned", member.settings.on_assigned.as_ref(), &taken);
+        // Spawned only now, so that `on_assigned` runs before the first message is delivered.
         for pull in pulls {
             self.tasks.spawn(pull);
         }
     }
 
-    /// Removes the advisory locks of members that have left the list. A member releases its queues before it leaves, so such a member has
-    /// crashed.
+    /// Removes the advisory locks of members that have left the group. A member unlocks its queues before it leaves, so a lock that remains belongs to a crashed member.
     async fn break_locks(&mut self) {
         if self.member.needs_locks() {
+            // An unlisted member may still be processing an ordered message, so its lock has to expire.
             return;
         }
         for id in self.departed().await {
             let due = self.pending.values().filter(|pending| pending.may_be_held_by(&id));
             let queues: Vec<_> = due.map(|pending| pending.queue.clone()).collect();
             if !self.locks.unlock_for(&id, &queues).await {
+                // The next call of `acquire` tries again.
                 return;
             }
             for broken in self.pending.values_mut().filter_map(|pending| pending.broken.as_mut()) {
@@ -302,9 +320,9 @@ impl BrokerAssignment {
         }
     }
 
-    /// The members that have left and may hold a lock that is waited for.
+    /// Returns the members that have left the group and may hold the lock of a pending queue.
     ///
-    /// The broker is asked again: a member with a new connection is missing for a moment, and its return may come without a notice.
+    /// Checks with the broker first: a reconnecting member is briefly unlisted, and may return without a notification.
     async fn departed(&self) -> Vec<String> {
         let siblings = self.member.state().siblings.clone();
         let mut ids = Vec::new();
@@ -322,10 +340,10 @@ impl BrokerAssignment {
             return ids;
         }
         let Some(master) = self.locks.master() else { return Vec::new() };
-        // The membership reports a server that fails.
+        // The membership task reports a failing server, so the error is ignored here.
         let listed = self.member.list_at(&master).await.unwrap_or_default();
         for id in ids.iter().filter(|id| listed.contains(id)) {
-            // Its queues are waited for as those of any sibling, until the next division gives them back.
+            // The member is back. Wait for its locks as for any live member's, until the next rebalance returns its queues to it.
             let mut state = self.member.state();
             state.siblings.insert(id.clone(), None);
             if let Some(notice) = state.notices.get(&master) {
@@ -341,6 +359,7 @@ impl BrokerAssignment {
         ids
     }
 
+    /// Logs a change of the assignment, and calls the application's `hook`.
     fn announce(&self, event: &str, hook: Option<&QueueHook>, queues: &[MessageQueue]) {
         if !queues.is_empty() {
             tracing::debug!(group = %self.member.group, event, ?queues, "the assignment of a member has changed");
@@ -354,7 +373,7 @@ impl BrokerAssignment {
 /// How often locks are renewed. A [`QueueLease`] lasts half of [`LOCK_LIFE`], and must survive a missed renewal.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 const _: () = assert!(2 * RENEWAL_INTERVAL.as_millis() < LOCK_LIFE.as_millis() / 2);
-/// How often leases and the connection are checked, and failed requests repeated.
+/// How often leases and the connection are checked, and failed requests are retried.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member may be missing from the list because it has a new connection.
+/// How long a reconnecting member may be missing from the member list.
 const RECONNECTION: Duration = Duration::from_secs(1);

@@ -30,9 +30,9 @@ use crate::{
     protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// The settings of a [`GroupConsumer`](crate::GroupConsumer), returned by [`Client::group_consumer`](crate::Client::group_consumer).
+/// Configures a [`GroupConsumer`](crate::GroupConsumer). Returned by [`Client::group_consumer`](crate::Client::group_consumer).
 ///
-/// All members of a group need the same topics, filters and strategy. Either all or none are ordered, and all or none broadcast.
+/// All members of a group must use the same topics, filters and strategy. They must also agree on whether they are ordered, and on whether they broadcast.
 #[derive(Clone)]
 #[must_use]
 pub struct GroupConsumerBuilder {
@@ -76,17 +76,15 @@ impl GroupConsumerBuilder {
         Self { client, common, fetch: FetchSettings::new(CLUSTERING), settings, subscriptions: Vec::new() }
     }
 
-    /// Adds a topic. At least one is needed, and none may be added twice. Messages that do not pass `filter` count as processed.
+    /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that do not match `filter` count as processed.
     pub fn subscribe(mut self, topic: impl Into<Arc<str>>, filter: MessageFilter) -> Self {
         self.subscriptions.push((topic.into(), filter));
         self
     }
 
-    /// Sets where a queue begins for which the group has no offset. Default [`QueuePosition::Latest`].
+    /// Sets where to start in a queue for which the group has no committed offset. Default [`QueuePosition::Latest`].
     ///
-    /// `Latest` is for a new group: if another queue of the topic has an offset, or a broker cannot be asked, the queue begins at its first
-    /// message. As in Java, a new group begins at offset 0 if the broker still has that message in memory. With a new
-    /// [`broadcast`](Self::broadcast) file, `Latest` is always the end.
+    /// `Latest` applies only to a new group. If another queue of the topic has a committed offset, or a broker cannot be queried, the queue starts at its first message. As in Java, a new group starts at offset 0 if the broker still holds that message in memory. With a new [`broadcast`](Self::broadcast) file, `Latest` always means the end of the queue.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = position;
         self
@@ -98,27 +96,25 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Delivers the messages of each queue one after the other, as Java's `MessageListenerOrderly` does. Default: no order.
+    /// Delivers the messages of each queue in order, one at a time, like Java's `MessageListenerOrderly`. Default: unordered.
     ///
-    /// The member locks its queues at the brokers, and no message begins once a lock may have expired. The queues of a member that has crashed wait
-    /// up to 60 s. A failed message is repeated in place, and those behind it wait.
+    /// The member locks its queues at the brokers, and stops delivering from a queue as soon as its lock may have expired. If a member crashes, its queues stall for up to 60 s. A failed message is retried *in place*: this member redelivers it from its buffer, and the messages behind it wait.
     pub fn ordered(mut self) -> Self {
         self.fetch.order = Order::Queue;
         self
     }
 
-    /// As [`ordered`](Self::ordered), but only messages with the same [sharding key](ReceivedMessage::sharding_key) wait for each other.
+    /// Like [`ordered`](Self::ordered), but only messages with the same [sharding key](ReceivedMessage::sharding_key) wait for each other.
     ///
-    /// The messages of a queue that have no such key, as those of Java's `MessageQueueSelector`, keep their order among themselves.
+    /// Messages without a sharding key, such as those sent with Java's `MessageQueueSelector`, stay in order among themselves within each queue.
     ///
-    /// If the buffer is full of messages that wait for stuck keys, and none of their queue has finished for 10 s, they are dropped from it. The
-    /// other keys go on, and the queue is read a second time for a key once that is free.
+    /// If the buffer fills up with messages that wait behind stuck keys, and no message of their queue finishes for 10 s, the waiting messages are evicted so that other keys can continue. Once a stuck key is free again, its messages are read from the broker a second time.
     pub fn ordered_by_key(mut self) -> Self {
         self.fetch.order = Order::ShardingKey;
         self
     }
 
-    /// As [`ordered_by_key`](Self::ordered_by_key), with the key that `key` returns. Producers must send each key to one queue.
+    /// Like [`ordered_by_key`](Self::ordered_by_key), but the function `key` computes the key. Producers must send all messages with the same key to the same queue.
     ///
     /// The function should not block. Messages for which it panics keep their order among themselves. Compressed bodies are decompressed twice.
     pub fn ordered_by<K: Hash>(
@@ -129,10 +125,11 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Receives all queues, whatever other members there are, and keeps the offsets in `file`. Default: the members divide the queues.
+    /// Makes this member receive from all queues, regardless of other members, and store its offsets in `file`. Default: the members divide the queues.
     ///
-    /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
-    /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and skipped.
+    /// Each member needs its own file, on storage that survives a restart. A missing file is created. The member also uses `<file>.lock` and `<file>.tmp`.
+    ///
+    /// Broadcasting uses neither the retry topic nor the dead-letter queue. A failed message is retried in place, and a message that would become a dead letter is logged and skipped.
     ///
     /// A broker with `enableBroadcastOffsetStore` does not record the member's progress, because the member
     /// does not pull on the connection on which it has registered.
@@ -142,98 +139,87 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets the attempt whose failure moves a message to the topic `%DLQ%<group>`. At least 1. It is Java's `maxReconsumeTimes` plus one.
+    /// Sets how many times a message is attempted before it is moved to the dead-letter queue `%DLQ%<group>`. At least 1. This is Java's `maxReconsumeTimes` plus one.
     ///
-    /// Default 17, or no limit if the consumer is ordered or broadcasts. Attempts in place are counted in memory only.
+    /// Default 17, or no limit if the consumer is ordered or broadcasts. Retries in place are counted in memory only.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.fetch.retry.max_attempts = Some(attempts);
         self
     }
 
-    /// Sets one of the [`retry_delays`](Self::retry_delays) for all attempts.
+    /// Sets the same retry delay for all attempts. See [`retry_delays`](Self::retry_delays).
     pub const fn retry_delay(mut self, delay: Duration) -> Self {
         self.fetch.retry.delay = Some(delay);
         self
     }
 
-    /// Sets when a message is delivered again after a failure in its first attempt, its second one, and so on. The last delay repeats. 1 to
-    /// 1,024 delays of 1 ms to 2 hours each.
+    /// Sets the delay before a message is redelivered after its first failed attempt, its second, and so on. The last delay applies to all later attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each.
     ///
-    /// By default a message is repeated in place after 1 s, and comes from the retry topic after the broker's delays, 10 s to 2 hours. For the
-    /// retry topic, a delay is rounded up as by [`GroupDelivery::retry_after`](crate::GroupDelivery::retry_after).
+    /// By default, a retry in place waits 1 s, and a retry through the retry topic uses the broker's delays of 10 s to 2 hours. For the retry topic, delays are rounded up as described at [`GroupDelivery::retry_after`](crate::GroupDelivery::retry_after).
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.fetch.retry.set_delays(delays);
         self
     }
 
-    /// Sets after which time [`run`](crate::GroupConsumer::run) stops a handler, and counts its message as failed. Default 15 minutes.
-    /// [`Duration::MAX`] means never.
+    /// Sets how long a handler may take before [`run`](crate::GroupConsumer::run) cancels it and counts its message as failed. Default 15 minutes. Must not be zero. [`Duration::MAX`] disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.common.process_timeout = timeout;
         self
     }
 
-    /// Sets how long messages in progress may take once their queue goes to another member. Default 10 s, from 1 ms to 30 s.
+    /// Sets how long messages in progress have to finish when a rebalance moves their queue to another member. Default 10 s, from 1 ms to 30 s.
     ///
-    /// Then the queue is released, and the next owner receives them again. Their handlers run on, unless the member is ordered or has
-    /// [`before_release`](Self::before_release). A queue that comes back within this time simply continues.
+    /// After this time the queue is released, and the next owner receives the unfinished messages again. Their handlers keep running, unless the member is ordered or uses [`before_release`](Self::before_release). If the queue is reassigned to this member within the timeout, it simply continues.
     ///
-    /// An unordered member waits for the previous owner for this time,
-    /// the [`rebalance_interval`](Self::rebalance_interval) and 2 s, so all members should have the same. After a change of the topic's
-    /// queues it waits up to 35 s longer.
+    /// An unordered member waits for a queue's previous owner for at most this timeout plus the [`rebalance_interval`](Self::rebalance_interval) plus 2 s, so all members should use the same values. After the topic's queues have changed, it waits up to 35 s longer.
     ///
-    /// In an ordered member the time begins anew with each message that is finished, since the next owner waits for the lock.
+    /// In an ordered member, each finished message restarts the timeout, because the next owner waits for the lock anyway.
     ///
-    /// At a slow broker, an unordered member also waits for the time that its requests for the lock take, and
-    /// four round trips for each 8 queues of its share, since the previous owner is slowed down as well.
+    /// A slow broker also slows down the previous owner. An unordered member therefore extends its wait by the time spent on lock requests, and by four round trips for every 8 queues assigned to it.
     pub const fn handover_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handover_timeout = timeout;
         self
     }
 
-    /// Sets how often each broker is asked for the members, since notices can be lost and the proxy sends none. Default 2 s, from 1 ms to 20 s.
-    /// A broadcasting member asks only when it registers.
+    /// Sets how often each broker is polled for the member list. Default 2 s, from 1 ms to 20 s.
+    ///
+    /// Polling is needed because change notifications can be lost, and the proxy sends none. A broadcasting member reads the list only when it registers.
     pub const fn rebalance_interval(mut self, interval: Duration) -> Self {
         self.settings.rebalance_interval = interval;
         self
     }
 
-    /// Sets how often changed offsets are committed. A crash repeats the messages since then. Default 1 s, from 1 ms to 1 hour.
+    /// Sets how often changed offsets are committed. After a crash, the messages processed since the last commit are redelivered. Default 1 s, from 1 ms to 1 hour.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;
         self
     }
 
-    /// Sets how many offsets a queue is read beyond its first unfinished message. Default: no limit. At least 1.
+    /// Limits how many offsets the consumer reads past a queue's first unfinished message. Default: no limit. At least 1.
     ///
-    /// It limits the duplicates after a crash. In return, a message that hangs or keeps failing holds up its queue, which is logged. The offsets
-    /// of filtered messages count, too, and a batch has no more of a queue.
+    /// This bounds the number of duplicates after a crash. In return, a message that hangs or keeps failing stalls its queue, which is logged. The offsets of filtered-out messages count too. The limit also caps how many messages of one queue a batch can contain.
     pub const fn max_span(mut self, offsets: u32) -> Self {
         self.fetch.max_span = Some(offsets);
         self
     }
 
-    /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048, and up to 4,096 more in
-    /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
+    /// Sets how many messages are prefetched, across all topics. Default 2,048, plus up to 4,096 in [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the pipelined pulls, and must be at least 1.
     ///
     /// For ordered batches, the default grows to two batches for each queue, or 2,048 messages for each if
     /// that is less. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
-    /// Use at least twice as many as the member has queues. With fewer than queues, each that was quiet can bring one further message.
+    /// Use at least twice the number of queues that the member owns. If the limit is below the number of queues, each previously idle queue can exceed it by one message.
     ///
-    /// A stuck ordered queue does not hold up the others: what it has buffered beyond its equal share counts
-    /// neither here nor in the limit by bytes. So stuck queues together can exceed this limit by half, or by
-    /// one response each if it is not set.
+    /// A stuck ordered queue does not stall the others: whatever it has buffered beyond its equal share counts toward neither this limit nor the byte limit. Together, stuck queues can therefore exceed an explicit limit by half, or the default by one response each.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
-    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
-    /// longer than the last one, can exceed it.
+    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded by responses to long polls that the broker was holding, and by responses that are much larger than the previous one.
     ///
     /// Small messages count twice, because they stay in the memory of their response, which can be twice as
     /// large as its content. Bodies stay compressed in the buffer.
@@ -244,9 +230,7 @@ impl GroupConsumerBuilder {
 
     /// Sets how many pulls of one queue may be in flight. Default 16, from 1 to 256.
     ///
-    /// A broker returns 32 messages for a pull, or 8 old ones. So while a queue has a backlog, the consumer makes as many pulls at once as the
-    /// application takes responses in two round trips. Messages are delivered in their order all the same. An idle queue or a slow application
-    /// has one pull, and so has a queue for 3 s after a pull has failed.
+    /// A broker returns up to 32 messages per pull, or 8 if they are old. While a queue has a backlog, the consumer therefore pipelines enough pulls to supply the application for two round trips. Messages are still delivered in order. Only one pull is in flight if the queue is idle or the application is slow, and for 3 s after a failed pull.
     ///
     /// With a filter that passes more than about one message in 25, these pulls overlap, and fetch about a
     /// third more than is needed.
@@ -256,42 +240,42 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
-    /// [unreadable](Self::on_unreadable).
+    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that exceeds it is [unreadable](Self::on_unreadable).
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.common.decode.max_body_bytes = bytes;
         self
     }
 
-    /// Sets how many messages this consumer delivers in a second. Default: no limit. At least 1.
+    /// Limits how many messages this consumer delivers per second. Default: no limit. At least 1.
     ///
-    /// [`set_max_rate`](crate::MessageConsumer::set_max_rate) has the rules, and changes the limit while the consumer runs.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.common.max_rate = Some(per_second);
         self
     }
 
-    /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
+    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.common.poll_time = time;
         self
     }
 
-    /// Waits for topics that do not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    /// Waits for topics that do not exist yet, and logs a warning once a minute. By default, `receive` fails if a topic is missing.
     pub const fn wait_for_topic(mut self) -> Self {
         self.common.wait_for_topic = true;
         self
     }
 
-    /// Sets a function that is called for each message that cannot be read, before the offset passes it. Default: none. In any case the message
-    /// is logged and counted. The function should not block. Its panic is caught.
+    /// Sets a callback for each message that cannot be decoded. It runs before the offset moves past the message. Default: none.
+    ///
+    /// Such messages are always logged and counted. The callback should not block. Panics are caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.common.on_unreadable = Some(Arc::new(report));
         self
     }
 
-    /// As [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
+    /// Sets a callback that receives each message and its tracing span before the handler runs. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
@@ -300,36 +284,34 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a function that is called with queues that the member has taken, before their first message. Default: none.
+    /// Sets a callback for queues that the member has acquired. It runs before their first message is delivered. Default: none.
     ///
-    /// Each call has queues of one broker, also those of the retry topic. The function should not block. Its panic is caught.
+    /// Each call lists queues of one broker, which may include retry topic queues. The callback should not block. Panics are caught.
     pub fn on_assigned(mut self, assigned: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
         self.settings.on_assigned = Some(Arc::new(assigned));
         self
     }
 
-    /// The same for queues that it gives up: after their last message, and before they are released to the next owner. Default: none.
+    /// Like [`on_assigned`](Self::on_assigned), but for queues that the member gives up. The callback runs after their last message, and before they are released to the next owner. Default: none.
     ///
     /// Handlers that have outlasted the [`handover_timeout`](Self::handover_timeout) may still be running.
-    /// If the member has lost a lock, for example because its process was stopped, another one may have the queue already.
+    /// If the member has lost a lock, for example because its process was suspended, another member may already own the queue.
     pub fn on_revoked(mut self, revoked: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
         self.settings.on_revoked = Some(Arc::new(revoked));
         self
     }
 
-    /// Sets a function that chooses where a queue begins, each time the member takes it. Default: none. It serves applications that keep
-    /// their offsets in a database of their own.
+    /// Sets an async hook that chooses a queue's start position each time the member acquires the queue. Use it if the application stores offsets in its own database. Default: none.
     ///
-    /// It is awaited after the previous owner has released the queue, and before the first pull. With `None`, the queue begins as without this
-    /// setting. The member still commits to the broker, so that operators see the lag. The function is not called for the retry topic.
-    /// Such a member refuses the messages of `mqadmin queryMsgById`, which would come out of turn.
+    /// The hook is awaited after the previous owner has released the queue, and before the first pull. If it returns `None`, the queue starts where it would without the hook. It is not called for the retry topic.
     ///
-    /// After an error, a panic, a negative offset or the [`process_timeout`](Self::process_timeout), it is called again within 3 s. Only its
-    /// own queue waits, which the log and the [status](crate::ReceiveError::Hook) show.
+    /// The member still commits to the broker, so that operators can see the lag. It refuses messages pushed by `mqadmin queryMsgById`, because they would arrive out of order.
+    ///
+    /// If the hook fails, panics, returns a negative offset or exceeds the [`process_timeout`](Self::process_timeout), it is called again within 3 s. Only the affected queue waits, which is reported in the log and the [status](crate::ReceiveError::Hook).
     ///
     /// # Cancel safety
     ///
-    /// The future is dropped if the member gives the queue up meanwhile, or a seek or a reset moves it.
+    /// The hook's future is dropped if the member gives up the queue, or if a seek or an offset reset moves the queue.
     #[doc(alias("OffsetStore", "external offsets", "exactly once"))]
     pub fn choose_start<F, E>(mut self, choose: impl Fn(MessageQueue) -> F + Send + Sync + 'static) -> Self
     where
@@ -350,18 +332,15 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a function that is awaited for each queue that the member gives up: after the handlers of the queue have ended, and before its
-    /// lock is released. Default: none. It is not called for the retry topic, and cannot be after a crash.
+    /// Sets an async hook for each queue that the member gives up. It is awaited after the queue's handlers have finished, and before the queue is unlocked. Default: none. It is not called for the retry topic, and does not run if the process crashes.
     ///
-    /// So that it comes after the last handler, a member with this function stops those that outlast the `handover_timeout`.
+    /// To ensure that the hook runs after the last handler, the member cancels handlers that exceed the `handover_timeout`.
     ///
-    /// Failures are treated as those of [`choose_start`](Self::choose_start). An ordered member waits for the lock. An unordered one waits for
-    /// the handlers and this function together only as long as [`handover_timeout`](Self::handover_timeout) says.
+    /// A failed hook is retried as described for [`choose_start`](Self::choose_start). In an ordered group, the next owner waits until the queue is unlocked. In an unordered group, the handlers and the hook together must complete within the wait described at [`handover_timeout`](Self::handover_timeout).
     ///
     /// # Cancel safety
     ///
-    /// After the `handover_timeout`, the future is dropped, and the queue is released with a warning. A shutdown does that when it stops the
-    /// handlers, or after 0.5 s if that is later.
+    /// If the hook exceeds the `handover_timeout`, its future is dropped and the queue is released with a warning. A shutdown drops the future when it cancels the handlers, but gives the hook at least 0.5 s.
     pub fn before_release<F, E>(
         mut self,
         release: impl Fn(ReleasedQueue) -> F + Send + Sync + 'static,
@@ -425,7 +404,7 @@ const CLUSTERING: Rules = Rules {
     fills_gaps: true,
     has_strict_shares: false,
     keeps_statistics: true,
-    // A Java member may have begun a young queue at 0, and not have committed yet.
+    // A Java member may have started at offset 0 of a queue whose first message is still in memory, and not have committed yet.
     young_queues: Uncommitted::Zero,
 };
 

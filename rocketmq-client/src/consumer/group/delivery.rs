@@ -1,4 +1,4 @@
-//! A message that the application processes, and what becomes of it.
+//! [`GroupDelivery`], a received message that the application has to settle.
 
 use std::{fmt, ops::Deref, time::Duration};
 
@@ -13,10 +13,11 @@ use crate::{
     message::received::ReceivedMessage,
 };
 
-/// A message that [`GroupConsumer::receive`](crate::GroupConsumer::receive) has returned.
+/// A message returned by [`GroupConsumer::receive`](crate::GroupConsumer::receive).
 ///
-/// The offset of its queue does not pass it until it is settled. One that is dropped before has failed: it is logged and repeated in place
-/// after its [delay](crate::GroupConsumerBuilder::retry_delays), or becomes a dead letter in its last attempt.
+/// Settle it with [`ack`](Self::ack), [`retry`](Self::retry) or [`dead_letter`](Self::dead_letter). Until then, its queue's offset cannot be committed past it.
+///
+/// Dropping an unsettled delivery counts as a failure, and is logged. This member redelivers the message after the [retry delay](crate::GroupConsumerBuilder::retry_delays), or moves it to the dead-letter queue if this was the last attempt.
 #[must_use = "a message that is not settled is delivered again"]
 pub struct GroupDelivery(pub(super) Fetched);
 
@@ -27,30 +28,29 @@ impl GroupDelivery {
         self.0.message()
     }
 
-    /// Whether the member has released the queue, or its lock may have expired. Another member may be processing the message then.
+    /// Returns whether the member has released the message's queue, or the queue's lock may have expired. If so, another member may be processing the message.
     #[must_use]
     pub fn is_revoked(&self) -> bool {
         self.0.is_revoked()
     }
 
-    /// Marks the message as processed. Sends nothing: offsets are committed at intervals, and before a queue is released.
+    /// Acknowledges the message. No request is sent: offsets are committed periodically, and before a queue is released.
     pub fn ack(self) {
         self.0.ack();
     }
 
-    /// Returns a message that was not processed, so that it is delivered again at once, in the same attempt. This is no failure.
+    /// Gives back an unprocessed message for immediate redelivery. This does not count as a failure, and uses up no attempt.
     pub fn release(self) {
         self.0.release(Duration::ZERO);
     }
 
-    /// Marks the message as failed. It is delivered again, or becomes a dead letter in its [last attempt](crate::GroupConsumerBuilder::max_attempts).
+    /// Marks the message as failed. It is redelivered, or moved to the dead-letter queue if this was its [last attempt](crate::GroupConsumerBuilder::max_attempts).
     ///
-    /// It goes through the retry topic, to any member. An ordered or broadcasting member repeats it in place. For a
-    /// [revoked](Self::is_revoked) message nothing is sent, since the next owner receives it.
+    /// A copy is sent to the retry topic, from which any member may receive it. An ordered or broadcasting member redelivers the message from its own buffer instead. Nothing is sent for a [revoked](Self::is_revoked) message, because the next owner receives it anyway.
     ///
     /// # Errors
     ///
-    /// No broker has confirmed its copy. The message is not lost: this member delivers it again 5 s later.
+    /// Fails if no broker confirms the copy. The message is not lost: this member redelivers it 5 s later.
     ///
     /// # Cancel safety
     ///
@@ -59,21 +59,22 @@ impl GroupDelivery {
         self.0.fail(FailureAction::Retry, RETRIED).await
     }
 
-    /// As [`retry`](Self::retry), after `delay` and 2 hours at most. For the retry topic it is rounded up to a default delay level of brokers:
-    /// 1, 5, 10 or 30 s, 1 to 10, 20 or 30 minutes, 1 or 2 hours.
+    /// Like [`retry`](Self::retry), but redelivers the message after `delay`, which is capped at 2 hours.
+    ///
+    /// For the retry topic, the delay is rounded up to one of the brokers' default delay levels: 1, 5, 10 or 30 s; 1 to 10, 20 or 30 minutes; 1 or 2 hours.
     ///
     /// # Errors
     ///
-    /// As for [`retry`](Self::retry), whose cancel safety applies as well.
+    /// See [`retry`](Self::retry), also for cancel safety.
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
         self.0.fail(FailureAction::RetryAfter(delay), RETRIED).await
     }
 
-    /// Moves the message to the topic `%DLQ%<group>`, and logs `reason`. A broadcasting member only logs and counts it.
+    /// Moves the message to the dead-letter queue `%DLQ%<group>`, and logs `reason`. A broadcasting member only logs and counts the message.
     ///
     /// # Errors
     ///
-    /// As for [`retry`](Self::retry), whose cancel safety applies as well.
+    /// See [`retry`](Self::retry), also for cancel safety.
     pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
         let reason = Excerpt::message(reason).to_string();
         self.0.fail(FailureAction::DeadLetter, &reason).await

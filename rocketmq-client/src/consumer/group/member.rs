@@ -1,4 +1,6 @@
-//! What the handles and the tasks of a group consumer share.
+//! The state shared by a group consumer's handles and tasks.
+//!
+//! [`Member::close`] only signals the close. The main task (`rebalance.rs`) and the tasks that it owns then drain, commit, unlock and leave the group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,9 +60,9 @@ pub(super) struct Member {
     pub(super) metrics: Vec<GroupMetrics>,
     /// Tracks the main task, which owns all other tasks of the member.
     pub(super) running: TaskTracker,
-    /// Whether each topic of the application has been divided.
+    /// Whether every subscribed topic has had its first rebalance.
     pub(super) is_divided: watch::Sender<bool>,
-    /// When the handlers of a closed member are stopped.
+    /// The deadline at which running handlers are cancelled. `Some` once the member is closed.
     pub(super) stop_at: watch::Sender<Option<Instant>>,
     pub(super) optional_requests: OptionalRequests,
     began: OnceLock<SystemTime>,
@@ -69,11 +71,11 @@ pub(super) struct Member {
 
 #[derive(Default)]
 pub(super) struct MemberState {
-    /// The queues that the member has taken, or is going to.
+    /// The queues assigned to the member, whether or not it has acquired them yet.
     pub(super) share: BTreeSet<MessageQueue>,
-    /// Notified when the server says that the members have changed.
+    /// Wakes a server's membership task when that server announces a change of members.
     pub(super) notices: BTreeMap<Peer, Arc<Notify>>,
-    /// The other members that release their queues with a lock, by id. The time says since when a member is no longer listed.
+    /// The other members that use locks for hand-overs, by id. The value is `None` while a member is listed, and otherwise the time at which it disappeared.
     pub(super) siblings: BTreeMap<String, Option<Instant>>,
     pub(super) has_left: bool,
 }
@@ -82,27 +84,25 @@ pub(super) struct MemberState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupShutdownReport {
-    /// The messages of all calls of [`run`](crate::GroupConsumer::run) since the consumer was built. One is `acked` if it was finished while
-    /// the member had its queue, and `unconfirmed` if later. The next owner receives those that were `stopped`.
+    /// The message counts of all [`run`](crate::GroupConsumer::run) calls since the consumer was built. A message counts as `acked` if it finished while the member owned its queue, and as `unconfirmed` if it finished later. The next owner receives the `stopped` messages.
     pub processed: ConsumerReport,
-    /// Queues whose offset was committed at the end.
+    /// Queues whose final offset was committed.
     pub committed: usize,
     /// Queues whose offset was not confirmed in time. Messages that were processed may be received again.
     pub uncommitted: usize,
-    /// Messages that were still in progress when the time was up, or that others had overtaken. The next owner receives them.
+    /// Messages that were still in progress at the deadline, or were left unprocessed after later messages had overtaken them. The next owner receives them.
     pub unfinished: u64,
-    /// Messages that were finished, and that the next owner receives again because they come after an unfinished one. Behind a
-    /// [stuck key](crate::GroupConsumerBuilder::ordered_by_key) it is an upper bound.
+    /// Finished messages that the next owner receives again, because they follow an unfinished message. Behind a [stuck key](crate::GroupConsumerBuilder::ordered_by_key), this count is an upper bound.
     pub repeated: u64,
-    /// Messages that this member has moved to the dead letters, or has given up if it broadcasts.
+    /// Messages that this member moved to the dead-letter queue, or gave up on if it broadcasts.
     pub dead_letters: u64,
     /// Messages that were skipped because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
     pub unreadable: u64,
     /// Messages that a broker deleted before they were pulled.
     pub skipped: u64,
-    /// How often a queue had lost its last messages, as after a failover.
+    /// How many times a queue was found to have lost its newest messages, for example after a failover.
     pub truncated: u64,
-    /// Whether all brokers have confirmed that the member has left. Otherwise its share has no owner until its connections close, or for 120 s.
+    /// Whether all brokers confirmed that the member left the group. If not, its queues have no owner until its connections close, for at most 120 s.
     pub left: bool,
 }
 
@@ -110,7 +110,7 @@ impl Member {
     pub(super) fn new(builder: GroupConsumerBuilder) -> Result<Self, BuildError> {
         let topics = builder.checked_topics()?;
         let GroupConsumerBuilder { client, common, mut fetch, settings, .. } = builder;
-        // An order, and the hook, both need the last handler to end before the next owner begins.
+        // Ordering and `before_release` both require the last handler to stop before the next owner starts.
         fetch.lets_handlers_finish = !fetch.is_ordered() && settings.before_release.is_none();
         let open =
             |path| OffsetFile::open(path, client.routes.namespace().qualify(&common.group).into_owned());
@@ -131,7 +131,7 @@ impl Member {
         })
     }
 
-    /// When the member was started. The first call of this method starts it.
+    /// Returns when the member was started. The first call marks it as started.
     pub(super) fn began(&self) -> SystemTime {
         *self.began.get_or_init(|| {
             self.fetcher.begin();
@@ -143,11 +143,12 @@ impl Member {
         self.settings.broadcast.is_some()
     }
 
+    /// Whether the member must hold a queue's lock to read it, as ordered members that share queues do.
     pub(super) fn needs_locks(&self) -> bool {
         self.fetcher.settings.needs_locks()
     }
 
-    /// The name of the group at brokers.
+    /// The group name including its namespace, as brokers know it.
     pub(super) fn qualified_group(&self) -> String {
         self.client.routes.namespace().qualify(&self.group).into_owned()
     }
@@ -164,7 +165,7 @@ impl Member {
         operation::call(&self.client.transport, peer, &request, Bytes::new(), control_options()).await
     }
 
-    /// The topics of the application.
+    /// The topics that the application subscribed to, without the retry topic.
     pub(super) fn subscribed(&self) -> impl Iterator<Item = &Topic> {
         self.fetcher.topics.iter().filter(|topic| !topic.settings.is_optional)
     }
@@ -177,7 +178,7 @@ impl Member {
             .read(|buffer| state.share.iter().filter(|queue| buffer.find(queue).is_none()).cloned().collect())
     }
 
-    /// The member as brokers know it.
+    /// The member's registration, as sent in heartbeats.
     pub(super) fn consumer_data(&self) -> ConsumerData {
         let sub_version = millis(self.began().duration_since(UNIX_EPOCH).unwrap_or_default());
         let subscriptions = self.fetcher.topics.iter().map(|topic| {
@@ -200,11 +201,10 @@ impl Member {
         }
     }
 
-    /// Begins to leave the group. Handlers are stopped after `time`. With `None`, the time of an earlier call stays, or else the
-    /// `handover_timeout` applies.
+    /// Starts leaving the group. Handlers are cancelled after `time`. With `None`, a deadline from an earlier call is kept, or else the `handover_timeout` applies.
     pub(super) fn close(&self, time: Option<Duration>) {
         let after = |time: Duration| Instant::now() + time.min(FOR_EVER);
-        // The tasks release queues as soon as they see the time, and only a closed buffer counts them for the report. So it is closed first.
+        // Close the buffer first: the tasks release queues as soon as they see `stop_at`, and only a closed buffer counts those queues for the report.
         self.fetcher.update(|buffer| buffer.close(Phase::Draining));
         self.stop_at.send_modify(|at| match time {
             Some(time) => *at = Some(after(time)),
@@ -215,16 +215,17 @@ impl Member {
         self.fetcher.close();
         self.running.close();
         if self.running.is_empty() {
+            // There is no main task that would close the file after the last commit.
             self.close_file();
         }
     }
 
-    /// Stops the handlers that are left when the time of the close is up.
+    /// Cancels the remaining handlers when `stop_at` is reached. Runs as a child of the main task.
     pub(super) async fn stop_handlers_in_time(self: Arc<Self>) {
         let mut stop_at = self.stop_at.subscribe();
         loop {
             let at = *stop_at.borrow_and_update();
-            // A later shutdown can set another time.
+            // A later shutdown can move the deadline.
             if until(at, stop_at.changed()).await.is_none() {
                 return self.fetcher.stopping.cancel();
             }
@@ -255,7 +256,7 @@ impl Member {
         }
     }
 
-    /// The lock of the buffer is taken under this one, and never the other way round.
+    /// Locks the state. The buffer's lock may be taken while this lock is held, but never the other way round.
     pub(super) fn state(&self) -> MutexGuard<'_, MemberState> {
         self.state.lock()
     }
@@ -270,8 +271,7 @@ impl fmt::Debug for Member {
     }
 }
 
-/// Makes a last request of a member, whose loss would block queues for a minute or two. The request is repeated once if it fails quickly, as at a busy
-/// broker or with its connection. Returns whether it has succeeded.
+/// Sends a final unlock or unregistration, whose loss would block queues for a minute or two. Retries once after a quick failure, such as a busy broker or a closed connection. Returns whether the request succeeded.
 pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
     let again_at = Instant::now() + MIN_PAUSE;
     let has_succeeded = request().await;
@@ -282,9 +282,9 @@ pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl 
     request().await
 }
 
-/// How long after its timeout a slow broker is expected to carry a request out. The protocol cannot withdraw one.
+/// How long after its timeout a slow broker may still execute a request. The protocol cannot cancel requests.
 pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
-/// A request that takes longer to fail is not repeated, since the member leaves the other servers only afterwards.
+/// A request that takes longer than this to fail is not retried, because it delays leaving the other servers.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
-/// The longest time until handlers are stopped. Adding it to an instant cannot overflow.
+/// Caps the time until handlers are cancelled, so that adding it to an instant cannot overflow.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -1,9 +1,8 @@
-//! Being a member at one server.
+//! The task that keeps a member registered at one server, and polls that server's member list. The main task (`rebalance.rs`) spawns one per server, and receives each [`Listing`].
 //!
-//! A server lists an id once for each connection that has sent a heartbeat, and the share of a second entry has no owner. An old connection
-//! cannot always be told to leave, because that connection may be silent. So a new connection registers only when the id is no longer listed.
+//! A server lists an id once per connection that has sent a heartbeat, and nobody would read the queues assigned to a duplicate entry. An old connection cannot always be unregistered, because it may be unresponsive. A new connection therefore registers only once the id is no longer listed.
 //!
-//! To leave before that, the member closes the old connection, on which sends then get no late responses.
+//! If the member has to leave before then, it closes the old connection. Sends that used that connection then get no late responses.
 
 mod differences;
 pub(super) mod request_mode;
@@ -33,7 +32,7 @@ use crate::{
     runtime::time::until,
 };
 
-/// What a server has said about the members.
+/// The result of asking a server for the member list.
 #[derive(Debug)]
 pub(super) enum Listing {
     /// The ids of all members, including this one.
@@ -76,7 +75,7 @@ impl Membership {
         }
     }
 
-    /// Stays registered and reports the members until `leave`. Returns whether the server has confirmed the end.
+    /// Stays registered and reports the member list until `leave` is cancelled. Returns whether the server confirmed the unregistration.
     pub(super) async fn run(
         mut self,
         notice: Arc<Notify>,
@@ -101,7 +100,7 @@ impl Membership {
                 self.compare().await;
             }
             if needs_no_list && self.is_current() {
-                // Its share does not depend on the others, and their list can be long.
+                // A broadcasting member's queues do not depend on the other members, and the list can be long.
                 self.renew_until_failure(&leave).await;
                 continue;
             }
@@ -114,19 +113,19 @@ impl Membership {
         self.leave().await
     }
 
-    /// Sends only heartbeats, until one fails, the connection ends, or `leave`.
+    /// Sends only heartbeats, until one fails, the connection closes, or `leave` is cancelled.
     async fn renew_until_failure(&mut self, leave: &CancellationToken) {
         loop {
             let pause = self.next_heartbeat.saturating_duration_since(Instant::now());
             leave.run_until_cancelled(self.pause(pause)).await;
-            // The next refresh repeats a heartbeat that has failed, and reports its error.
+            // The next `refresh` retries a failed heartbeat, and reports its error.
             if leave.is_cancelled() || !self.is_current() || self.send_heartbeat().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Ends the registration. Returns whether the server has confirmed that.
+    /// Unregisters the member. Returns whether the server confirmed it.
     async fn leave(&self) -> bool {
         let Some(connection) = self.connection else { return true };
         if self.is_current() {
@@ -140,6 +139,7 @@ impl Membership {
         while began.elapsed() < END_OF_CONNECTION {
             if self.member.client.transport.close_retired(&self.peer, connection) {
                 match self.list_if_any().await {
+                    // The server has not noticed the closed connection yet.
                     Ok(members) if members.contains(&self.member.id) => {}
                     listed => return listed.is_ok(),
                 }
@@ -175,23 +175,26 @@ impl Membership {
         let mut members = self.list_if_any().await?;
         self.comparison.listed(&self.member, &members);
         match members.iter().filter(|id| **id == self.member.id).count() {
+            // A timed-out heartbeat may still register the old connection, which would list the id twice.
             0 if !self.is_current() && Instant::now() < self.doubtful_until => {}
             0 => {
                 self.compare().await;
                 self.send_heartbeat().await?;
                 if self.was_listed {
+                    // The server forgot this member, perhaps in a restart, so others may be missing too.
                     self.complete_at = Instant::now() + RETURN_OF_MEMBERS;
                     self.log_absence(&members);
                 }
                 members = self.list().await?;
             }
             1 if self.is_current() && Instant::now() >= self.next_heartbeat => self.send_heartbeat().await?,
-            // A server that was frozen has read a heartbeat of the old connection late.
+            // The id is listed twice, because a frozen server read the old connection's heartbeat late.
             2.. if self.is_current() => {
                 self.unregister().await?;
                 self.connection = None;
                 members = self.list().await?;
             }
+            // No heartbeat is due, or the old connection is still registered.
             _ => {}
         }
         let is_listed = members.contains(&self.member.id);
@@ -206,7 +209,7 @@ impl Membership {
         }
     }
 
-    /// Warns that the server has `listed` the group without this member, if there are others that may have divided its queues.
+    /// Warns that this member is missing from `listed`, if there are other members that may have taken its queues.
     fn log_absence(&self, listed: &[String]) {
         let Member { client, group, .. } = &*self.member;
         let peer = &self.peer;
@@ -266,8 +269,9 @@ impl Membership {
 
 /// Brokers remove a member after 120 s without a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// How soon the list is read again while it is incomplete, or while an old connection is still registered.
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);
 /// How long the other members may need to register again at a server that has forgotten them: their longest backoff, plus a second for the attempt.
 const RETURN_OF_MEMBERS: Duration = MAX_PAUSE.saturating_add(Duration::from_secs(1));
-/// How long a member that leaves waits for the other users of a retired connection, and for the server to notice its end.
+/// How long a leaving member waits for other requests on a retired connection to complete, and for the server to notice the close.
 const END_OF_CONNECTION: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! What operators ask of a member and see of it: the requests that brokers send to it, and its figures.
+//! Handles the requests that brokers send to a member, mostly on behalf of operator tools, and samples the statistics that those tools show.
 
 mod direct;
 mod running_info;
@@ -55,7 +55,7 @@ impl Member {
         }
     }
 
-    /// Follows a reset that the broker has not stored. The request has the offsets of all queues, and the member uses those of its own.
+    /// Applies an offset reset that the broker has not stored. The request lists all queues, and the member applies the offsets of its own queues.
     async fn reset(&self, broker: &Peer, request: &Command) {
         let Some(reset) = ResetOffsets::decode(request) else {
             return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");
@@ -74,6 +74,7 @@ impl Member {
             for (queue, offset) in
                 Offsets::internal(Arc::clone(&self.client)).repeated().after_resets(&self.group, own).await
             {
+                // A rebalance may have moved the queue during the await.
                 if is_own(&queue) {
                     resets::follow_pushed(&self.fetcher, queue, offset, arrived);
                 }
@@ -82,7 +83,7 @@ impl Member {
     }
 }
 
-/// The operator's tool shows the text of an error.
+/// Builds a response. An error becomes the remark, which the operator's tool displays.
 fn response(body: Result<Bytes, String>) -> Response {
     let (code, remark, body) = match body {
         Ok(body) => (Code::SUCCESS, None, body),

@@ -1,6 +1,6 @@
-//! The [optional requests](crate::cluster::optional) that a member repeats as long as it runs.
+//! Backoff for the [optional requests](crate::cluster::optional) that a member sends periodically.
 //!
-//! If a server does not serve one, the member goes on without the response, warns once, and asks that server less and less often.
+//! If a server refuses or ignores such a request, the member continues without the response, warns once, and backs off from that server.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -35,7 +35,7 @@ struct RequestHistory {
     paused: HashMap<Peer, ServerPause>,
 }
 
-/// The time in which a server is not asked.
+/// A backoff period, during which the request is not sent to a server.
 struct ServerPause {
     until: Instant,
     /// Why the last request has failed.
@@ -46,7 +46,7 @@ struct ServerPause {
 impl OptionalRequests {
     /// Awaits `call`, which sends `request` to `peer`. During a pause it sends nothing, and returns the last error of that server.
     ///
-    /// `warn` is called for the first error that is [unserved](is_unserved), and for no later one of this request.
+    /// `warn` is called only for the first [unserved](is_unserved) error of each kind of request.
     pub(super) async fn call<T>(
         &self,
         request: OptionalRequest,
@@ -95,5 +95,5 @@ impl RequestHistory {
 
 /// The first pause is short, because the server may only have been slow.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), MAX_UNSERVED_PAUSE);
-/// After this time at the latest, a member uses a right that an operator has granted.
+/// The longest backoff, and so the longest time until a member uses a newly granted permission.
 const MAX_UNSERVED_PAUSE: Duration = Duration::from_secs(600);

@@ -1,9 +1,9 @@
-//! The main task of a member: from routes and lists of members to its share.
+//! A member's main task, which calculates its share from routes and member lists. `group.rs` starts it.
 //!
 //! The *share* is the set of queues that this member should read. Each member of a group calculates its own,
 //! so the shares only fit together if all members divide the same queues among the same members.
 //!
-//! 1. A task for each topic reports the route, which has the queues and the servers.
+//! 1. A task for each topic reports the route, which lists the queues and the servers.
 //! 2. A [`Membership`] task for each server registers the member there, and reports the list of members.
 //! 3. The [`Rebalancer`] receives both as [`ClusterUpdate`]s, and divides each topic that has changed.
 //! 4. A [`BrokerAssignment`] task for each broker gets the changes of the share, and takes or releases
@@ -83,7 +83,7 @@ pub(super) async fn run(member: Arc<Member>) {
     }
     // The last commits have ended, so another member may now use the offset file of a broadcast.
     member.close_file();
-    // Dropping a server ends the membership there.
+    // Dropping a `Server` cancels a token, upon which its membership task unregisters.
     let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<BTreeSet<_>>();
     let mut has_left = true;
     while let Some(ended) = rebalancer.memberships.join_next().await {
@@ -101,12 +101,10 @@ pub(super) async fn run(member: Arc<Member>) {
     member.fetcher.stopping.run_until_cancelled(member.fetcher.deliveries.handlers.wait()).await;
 }
 
-/// Stores the start of a new group in the topic with this index, also if the member gets none of the topic's
-/// queues, or only later.
+/// Stores a new group's start position in the topic with this index, even if the member is not assigned any of its queues yet.
 async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) {
     let mut pauses = POLL_PAUSES;
-    // The first route also starts the registration, so the offsets are read beside it. The registration
-    // creates the group at the brokers, usually before the first commit has to.
+    // The first route also starts the registration, so the offsets are read concurrently with it. The registration creates the group at the brokers, usually before the first commit would have to.
     has_route.notified().await;
     // The error is not reported here, because the pulls report a broker that fails.
     while member.fetcher.topics[topic].start.decide().await.is_err() {
@@ -118,7 +116,7 @@ async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) 
 enum ClusterUpdate {
     /// The current route of the topic with this index.
     Route(usize, Arc<TopicRoute>),
-    /// The response of this server about the members.
+    /// The member list that this server returned.
     Listed(Peer, Listing),
 }
 
@@ -132,6 +130,7 @@ struct Rebalancer {
     memberships: JoinSet<(Peer, bool)>,
     /// The channel to the task of each broker, by the name of the broker.
     assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
+    /// The assignment task of each broker.
     assignment_tasks: JoinSet<()>,
 }
 
@@ -140,22 +139,23 @@ struct Rebalancer {
 struct TopicView {
     route: Option<Arc<TopicRoute>>,
     queues: Vec<MessageQueue>,
-    /// When the queues of the topic have last changed. The first route is no change.
+    /// When the topic's queues last changed. The first route does not count as a change.
     queues_changed_at: Option<Instant>,
     /// The masters and replicas at which the member registers. Java asks a replica for the members while its
     /// master is down.
     servers: BTreeSet<Peer>,
-    /// The server of each broker whose list counts.
+    /// For each broker, the server whose member list is used for the rebalance.
     listers: Vec<(Peer, SourceMonitor)>,
-    /// The members and queues of the last division.
+    /// The members and queues at the last rebalance.
     divided: Option<(Vec<String>, Vec<MessageQueue>)>,
     share: BTreeSet<MessageQueue>,
 }
 
 /// A master, replica or proxy at which the member registers.
 struct Server {
-    /// The last response about the members. `None` until the first request has ended.
+    /// The latest member list or error. `None` until the first request completes.
     listing: Option<Listing>,
+    /// Makes the server's membership task unregister and exit.
     _leave_on_drop: DropGuard,
 }
 
@@ -179,8 +179,7 @@ impl Rebalancer {
         }
     }
 
-    /// Takes the queues of an earlier main task, whose runtime has ended, as the share until the first
-    /// division.
+    /// Takes over the queues of an earlier main task whose runtime has shut down. They form the share until the first rebalance.
     fn adopt(&mut self) {
         for queue in self.member.fetcher.queues(|_| true) {
             // An empty list of changes starts the task of the broker, which continues the queues there.
@@ -233,14 +232,14 @@ impl Rebalancer {
         }
         view.route = Some(route);
         self.follow_servers();
-        // The monitors are new, and lack what their servers have said so far.
+        // The monitors are new, so replay the servers' latest listings to them.
         for (peer, monitor) in &self.topics[index].listers {
             self.report(peer, monitor);
         }
         true
     }
 
-    /// Joins the group at new servers, and leaves the group at servers that no route has.
+    /// Joins the group at new servers, and leaves it at servers that are no longer in any route.
     fn follow_servers(&mut self) {
         while let Some(ended) = self.memberships.try_join_next() {
             joined(ended);
@@ -333,9 +332,7 @@ impl Rebalancer {
             view.share = share;
             member.metrics[index].rebalanced();
         }
-        // A queue is taken according to the siblings, and pulled according to its room in the buffer. The
-        // tasks of the brokers may run at once on another thread, so both are set before the changes are
-        // sent.
+        // Acquiring a queue depends on the siblings, and pulling depends on its buffer capacity. The broker tasks may run immediately on another thread, so set both before sending the changes.
         self.record_siblings();
         self.share_buffer();
         for (broker, changes) in changes {
@@ -359,14 +356,13 @@ impl Rebalancer {
         drop(assignment.send(changes));
     }
 
-    /// Divides the room in the buffer among the queues of the share.
+    /// Divides the buffer's capacity among the queues of the share.
     fn share_buffer(&self) {
         let own: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
         let fetcher = &self.member.fetcher;
         let all = self.topics.iter().map(|view| view.queues.len()).sum::<usize>();
         fetcher.update(|buffer| buffer.share_among(own.len()));
-        // Requests that brokers hold leave room for the queues that the member may get, and for those with a
-        // backlog.
+        // Idle long polls must leave capacity for queues that the member may be assigned later, and for queues with a backlog.
         fetcher.window.set_requesters(own.len().max((2 * all).min(fetcher.window.limits.messages)));
         self.member.state().share = own;
     }
@@ -434,8 +430,7 @@ fn log_division(member: &Member, topic: &Topic, members: usize, queues: usize, o
     let name = &*topic.name;
     // The retry topic usually has one queue, so most members get no queue there.
     let is_spare = own == 0 && members > queues && queues > 0 && !topic.settings.is_optional;
-    // A deployment divides the queues again for each member that joins or leaves, so only the first division
-    // warns.
+    // A deployment rebalances for each member that joins or leaves, so warn only once.
     if is_spare && member.client.log.is_first_of("spare member", &format!("{group} {name}")) {
         tracing::warn!(
             group,

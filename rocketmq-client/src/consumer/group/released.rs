@@ -8,9 +8,8 @@ use crate::message::queue::MessageQueue;
 pub struct ReleasedQueue {
     /// The queue.
     pub queue: MessageQueue,
-    /// Where the next owner should begin: at the first message that is not finished. `None` if the queue had no position yet.
+    /// The offset of the first unfinished message, where the next owner should start. `None` if the queue had no position yet.
     pub offset: Option<i64>,
-    /// Whether the member has lost its lock, for example because its process was stopped. Another member may have gone on since, so
-    /// `offset` must not replace a later one.
+    /// Whether the member lost the queue's lock, for example because its process was suspended. Another member may have made progress since, so `offset` must not overwrite a later offset.
     pub is_lost: bool,
 }

@@ -1,4 +1,4 @@
-//! Following the routes of a member's topics.
+//! The tasks that report the routes of a member's topics to its main task.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{
     runtime::time::Backoff,
 };
 
-/// Reports the route of the topic with this index again and again. Never ends.
+/// Periodically reports the route of the topic with this index. Never returns.
 pub(super) async fn follow(member: Arc<Member>, topic: usize, report: impl Fn(Arc<TopicRoute>)) {
     let topic = &member.fetcher.topics[topic];
     if topic.settings.is_optional {
@@ -28,7 +28,7 @@ pub(super) async fn follow(member: Arc<Member>, topic: usize, report: impl Fn(Ar
     }
 }
 
-/// A broker creates the retry topic at the first heartbeat, or behind the proxy at the first failed message. Until then it is missing.
+/// Watches the retry topic, which may be missing at first. A broker creates it at the first heartbeat, or at the first failed message if it is behind the proxy.
 async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<TopicRoute>)) {
     let routes = &member.client.routes;
     let mut pauses = Backoff::new(MIN_PAUSE, RETRY_LOOKUP);
@@ -50,5 +50,5 @@ async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<Topi
 
 /// How often the cached route is read.
 const CACHE_CHECK: Duration = Duration::from_secs(1);
-/// The longest pause between lookups of the retry topic: half of the first delay of a retry.
+/// The longest backoff between lookups of the retry topic: half of the broker's first retry delay.
 const RETRY_LOOKUP: Duration = Duration::from_secs(5);

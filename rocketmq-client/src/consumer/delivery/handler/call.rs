@@ -29,8 +29,7 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
         Self { future: catch_unwind(AssertUnwindSafe(|| Box::pin(sender.in_scope(function)))), sender }
     }
 
-    /// Runs the handler of the first `len` messages of `held`, all of which are kept from other consumers
-    /// meanwhile.
+    /// Runs the handler for the first `len` messages of `held`. Meanwhile the supervisor keeps all of `held` from being delivered to other consumers.
     pub(crate) async fn run<S: Supervisor>(
         self,
         supervisor: &S,

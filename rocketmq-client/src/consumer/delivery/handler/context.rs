@@ -1,4 +1,4 @@
-//! What is around the handlers of one topic: their time limit, spans, traces and log.
+//! The timeout, spans, message traces and log that apply to the handlers of one topic.
 
 use std::{future::poll_fn, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
@@ -39,7 +39,7 @@ impl HandlerContext {
         }
     }
 
-    /// Runs the handler `process` in its span, which names the first of its `messages`, and traces them.
+    /// Runs the handler `process` in a span that describes the first of `messages`, and records a message trace for each of them.
     pub(super) async fn observe<E>(
         &self,
         messages: &[impl Deref<Target = ReceivedMessage>],
@@ -66,7 +66,7 @@ impl HandlerContext {
     }
 }
 
-/// The function of the application has returned an error.
+/// Marks a handler error in spans and metrics.
 struct ProcessFailed;
 
 impl ErrorType for ProcessFailed {

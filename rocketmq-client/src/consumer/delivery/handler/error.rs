@@ -1,4 +1,4 @@
-//! The error with which a handler chooses what becomes of its message.
+//! [`HandlerError`], with which a handler chooses what happens to a failed message.
 
 use std::{
     cell::Cell,
@@ -13,15 +13,13 @@ use rocketmq_transport::ErrorChain;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message.
+/// An error returned by a [`run`](crate::MessageConsumer::run) handler, with the [`FailureAction`] to take for the message.
 ///
-/// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) to its bad messages. A handler that knows them saves those calls
-/// with [`for_messages`](Self::for_messages).
+/// A failed batch is [bisected](crate::MessageConsumer::run_batches) to find its bad messages. A handler that knows which messages failed can avoid these extra calls with [`for_messages`](Self::for_messages).
 ///
-/// `?` converts any error, an `anyhow::Error` or a text into one with [`FailureAction::Retry`]. `Display` and the log show all causes.
+/// `?` converts any error, `anyhow::Error` or string into a `HandlerError` with [`FailureAction::Retry`]. `Display` and the log show all causes.
 ///
-/// The choice also counts inside another error, as after `anyhow::bail!` or behind a `tower` layer: the outermost one among the causes that
-/// the log shows. Of an error type of your own, the log shows only its `Display`, unless `?` has converted it. `to_string` loses the choice.
+/// The action also applies when the `HandlerError` is wrapped in another error, for example by `anyhow::bail!` or a `tower` layer. The outermost action among the logged causes wins. For your own error type, only the `Display` output is logged and searched, unless `?` has converted it to a `HandlerError`. Converting with `to_string` loses the action.
 ///
 /// Like `anyhow::Error`, it does not implement [`Error`]. [`into_boxed`](Self::into_boxed) returns an error that does.
 ///
@@ -63,7 +61,7 @@ pub(crate) struct NamedFailure {
 }
 
 impl Choice {
-    /// The choice of an ordinary error, which knows nothing of consumers.
+    /// The default for an ordinary error, which chooses no action.
     pub(crate) const NONE: Self = Self::of(FailureAction::Retry);
 
     pub(crate) const fn of(action: FailureAction) -> Self {
@@ -75,40 +73,38 @@ impl Choice {
     }
 }
 
-/// What becomes of a message whose handler has failed.
+/// What happens to a message whose handler has failed.
 ///
-/// In the [last attempt](crate::PopConsumerBuilder::max_attempts), each of them makes a dead letter. The delays of a group consumer are those of
-/// [`GroupDelivery::retry`](crate::GroupDelivery::retry) and [`retry_after`](crate::GroupDelivery::retry_after).
+/// On the [last attempt](crate::GroupConsumerBuilder::max_attempts), every action moves the message to the dead-letter queue. For the delays of a `GroupConsumer`, see [`GroupDelivery::retry`](crate::GroupDelivery::retry) and [`retry_after`](crate::GroupDelivery::retry_after).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureAction {
-    /// It is delivered again after the consumer's [retry delay](crate::PopConsumerBuilder::retry_delays).
+    /// Redeliver the message after the consumer's [retry delay](crate::GroupConsumerBuilder::retry_delays).
     Retry,
-    /// It is delivered again after this time. The time is at most 2 hours, or 3 days in a `PopConsumer`.
+    /// Redeliver the message after this delay, which is capped at 2 hours, or at 3 days in a `PopConsumer`.
     RetryAfter(Duration),
-    /// It is moved to the dead letters now, as by [`Delivery::dead_letter`](crate::Delivery::dead_letter).
+    /// Move the message to the dead-letter queue now, like [`GroupDelivery::dead_letter`](crate::GroupDelivery::dead_letter).
     DeadLetter,
 }
 
 impl HandlerError {
-    /// Asks for another delivery after `delay`: [`FailureAction::RetryAfter`].
+    /// Creates an error that requests a redelivery after `delay`. See [`FailureAction::RetryAfter`].
     pub fn retry_after(delay: Duration, cause: impl Into<Cause>) -> Self {
         Self { choice: Choice::of(FailureAction::RetryAfter(delay)), cause: cause.into() }
     }
 
-    /// Gives up a message that no later attempt could process: [`FailureAction::DeadLetter`].
+    /// Creates an error for a message that no retry could process. See [`FailureAction::DeadLetter`].
     pub fn dead_letter(cause: impl Into<Cause>) -> Self {
         Self { choice: Choice::of(FailureAction::DeadLetter), cause: cause.into() }
     }
 
-    /// The result of a batch in which only some messages have failed: each is named by its index in the batch, with an error of its own.
-    /// **All others count as processed.** Without any failure it is `Ok`.
+    /// Builds the result of a partially failed batch from the index and error of each failed message. **All other messages count as processed.** Returns `Ok` if `failures` is empty.
     ///
     /// An ordered consumer delivers everything after the first failed message again, so its handler should stop there.
     ///
     /// # Errors
     ///
-    /// If there is a failure. Cause and action are those of the first one. If an index lies outside the batch, all of it has failed.
+    /// Returns an error if there is any failure, with the cause and action of the lowest index. If an index is out of range, the whole batch counts as failed.
     ///
     /// # Examples
     ///
@@ -142,19 +138,19 @@ impl HandlerError {
         Err(Self { choice: Choice { named, ..choice }, cause })
     }
 
-    /// What the handler has chosen.
+    /// Returns the action that the handler chose.
     #[must_use]
     pub const fn action(&self) -> FailureAction {
         self.choice.action
     }
 
-    /// The error of the application.
+    /// Returns the underlying application error.
     #[must_use]
     pub fn cause(&self) -> &(dyn Error + Send + Sync + 'static) {
         &*self.cause
     }
 
-    /// Converts it to the error type of `tower`, and keeps the choice: `service.map_err(HandlerError::into_boxed)`.
+    /// Converts this error to `tower`'s boxed error type, preserving the action: `service.map_err(HandlerError::into_boxed)`.
     #[must_use]
     pub fn into_boxed(self) -> Box<dyn Error + Send + Sync> {
         Box::new(Boxed(self))
@@ -164,7 +160,7 @@ impl HandlerError {
         &self.choice
     }
 
-    /// Tells [`choice_in`] of a choice that the handler has made.
+    /// Passes the handler's choice to [`choice_in`] through a thread-local. The first choice wins.
     fn announce(&self) {
         if self.choice.is_made() {
             ANNOUNCED.set(ANNOUNCED.take().or_else(|| Some(self.choice.clone())));
@@ -186,7 +182,7 @@ impl fmt::Display for HandlerError {
     }
 }
 
-/// Stands for the cause of a [`HandlerError`] in a chain of errors.
+/// Represents a [`HandlerError`] in an error chain, where it behaves like its cause.
 #[derive(Debug)]
 struct Boxed(HandlerError);
 
@@ -232,5 +228,5 @@ thread_local! {
     static ANNOUNCED: Cell<Option<Choice>> = const { Cell::new(None) };
 }
 
-/// Ends the search in a chain that has a circle.
+/// Bounds the search, in case an error chain is cyclic.
 const MAX_CAUSES: usize = 64;

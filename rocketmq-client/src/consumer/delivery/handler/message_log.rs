@@ -1,4 +1,4 @@
-//! The warnings about messages that have failed.
+//! Rate-limited warnings about failed messages. Suppressed lines are aggregated, and written when a timer task drops its [`PendingLines`].
 
 use std::{any::Any, error::Error, fmt, io, sync::Arc};
 
@@ -14,13 +14,12 @@ use crate::{
     runtime::tasks::BackgroundTasks,
 };
 
-/// Logs the failed messages of a consumer. After the first few, those with the same text and error share
-/// a line that counts them.
+/// Logs a consumer's failed messages. After the first few, warnings with the same text and error are aggregated into one line with a count.
 #[derive(Debug)]
 pub(crate) struct MessageLog {
-    /// For the first attempts of messages.
+    /// Rate-limits the warnings about a message's first attempts.
     throttle: Throttle,
-    /// For later ones. An ordered message fails once a second, which the other throttle would never fold.
+    /// Rate-limits the warnings about later attempts. An ordered message fails once a second, which is too slow for `throttle` to aggregate.
     repeats: Throttle,
     group: Arc<str>,
     topic: Arc<str>,
@@ -85,7 +84,7 @@ impl MessageLog {
         }
     }
 
-    /// If `folded` is set, the line stands for that number of messages, and `warning` is a sample.
+    /// Writes one line. If `folded` is set, the line aggregates that many messages, and `warning` is a sample.
     fn write(&self, text: &str, warning: &Warning, folded: Option<u64>) {
         let Warning { id, attempt, position, error, cause } = warning;
         let queue = position.as_ref().map(|(queue, _)| tracing::field::display(queue));
@@ -98,7 +97,7 @@ impl MessageLog {
     }
 }
 
-/// Writes the shared lines when it is dropped: at `due`, or earlier if its task is stopped.
+/// Writes the aggregated lines on drop: at `due`, or earlier if its task is aborted.
 struct PendingLines {
     log: Arc<MessageLog>,
     due: Instant,
@@ -117,10 +116,9 @@ impl Drop for PendingLines {
     }
 }
 
-/// The text of an error of the application, with its causes.
+/// Formats an application error with its causes.
 ///
-/// The type of the error only has to implement `Display`. So the sources are found for the containers of the standard library, and other types are
-/// asked for their alternate form, in which `anyhow` and `eyre` show the causes.
+/// The error type only has to implement `Display`. Sources can therefore be followed only for the standard library's error containers. Other types are formatted with `{:#}`, for which `anyhow` and `eyre` print the causes.
 pub(crate) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
     match as_error(error) {
         Some(error) => ErrorChain::new(&error).to_string(),

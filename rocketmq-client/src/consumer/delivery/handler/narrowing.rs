@@ -1,7 +1,8 @@
-//! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
+//! Runs the handler for a batch, and bisects ("narrows down") a failed batch, so that good messages do not fail along with a bad one.
 //!
-//! The batch is halved until the bad messages are alone. If several messages fail and none succeeds, the cause is taken to be an *outage*,
-//! and batches fail as a whole. Messages that have to follow a failed one are taken back without an attempt.
+//! The batch is halved until the bad messages are isolated. If several messages fail and none succeeds, an *outage* is assumed, and batches fail as a whole. Ordered messages behind a failed one are given back without using an attempt.
+//!
+//! A [`Search`] runs in a worker task of `run_batches`. Only the run loop owns the application's function, so the worker sends it a [`CallRequest`] for each extra call.
 
 use std::{collections::BTreeSet, fmt, iter, ops::Deref, sync::Arc, time::Duration};
 
@@ -25,7 +26,7 @@ use crate::{
 
 /// What the batches of one run share.
 pub(crate) struct Narrowing<F> {
-    /// The function of the application stays with the run, which calls it for the tasks.
+    /// Asks the run loop to call the application's function on behalf of a worker.
     requests: mpsc::UnboundedSender<CallRequest<F>>,
     /// When the next failed batch may be narrowed down. Set once a narrowing has found no good message, and cleared by the next success.
     outage: Mutex<Option<Instant>>,
@@ -44,7 +45,7 @@ pub(crate) struct Search<'a, S: Supervisor, F> {
     narrowing: &'a Narrowing<F>,
     /// The messages without an outcome. The current part comes first.
     rest: Vec<S::Delivery>,
-    /// The lengths of the parts after the current one, the next one last.
+    /// The lengths of the remaining parts, as a stack with the next part on top.
     parts: Vec<usize>,
     in_progress: InProgress,
     /// The number of calls in a row that have failed.
@@ -52,7 +53,7 @@ pub(crate) struct Search<'a, S: Supervisor, F> {
     /// The number of parts that have failed without being split.
     failed_parts: u32,
     has_succeeded: bool,
-    /// This number of failures in a row means an outage. Fewer are enough to find two bad messages at the beginning of the batch.
+    /// This many consecutive failures indicate an outage. Isolating two bad messages at the start of a batch takes fewer.
     max_failures: u32,
 }
 
@@ -121,6 +122,7 @@ where
         loop {
             let processed = call.run(self.supervisor, &self.rest, len, timer).await;
             match &processed {
+                // The handler was cancelled, so no further part is tried.
                 None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
                 Some(Ok(())) => {
                     self.failures = 0;
@@ -133,14 +135,14 @@ where
                     None => self.failed(len, len == batch, &processed).await,
                 },
             }
-            // A small batch has too few calls for `max_failures`. One bad message is no outage, also if no other one could be tried.
+            // A small batch never reaches `max_failures`. A single bad message does not indicate an outage, even if no other message could be tried.
             let have_all_failed = self.parts.is_empty() && !self.has_succeeded && self.failed_parts > 1;
             if self.failures == self.max_failures || have_all_failed {
                 self.narrowing.outage.lock().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
             }
             let Some(next) = self.parts.pop() else { return };
             let Some(next_call) = self.request(next).await else {
-                // The remaining messages count as stopped.
+                // Dropping `in_progress` counts the remaining messages as stopped.
                 return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, GIVE_BACK_PAUSE));
             };
             len = next;
@@ -148,7 +150,7 @@ where
         }
     }
 
-    /// Splits a part of `len` messages that has failed, or lets it fail.
+    /// Splits a failed part of `len` messages, or settles it as failed.
     async fn failed(&mut self, len: usize, is_whole_batch: bool, processed: &Processed) {
         let Some(Err(failure)) = processed else { return };
         self.failures += 1;
@@ -160,7 +162,7 @@ where
             // Another batch has just found the outage.
             self.failures = self.max_failures + 1;
         }
-        // The handler has asked for a delay, or fails whatever it gets. Then only a dead letter is a reason to go on.
+        // If the handler asked for a delay, or fails on any input, splitting is worthwhile only to keep good messages out of the dead-letter queue.
         let gives_up = self.is_outage() || matches!(failure.action(), FailureAction::RetryAfter(_));
         let is_fatal = |part: &[S::Delivery]| {
             failure.action() == FailureAction::DeadLetter
@@ -241,9 +243,9 @@ where
         join_all(settling).await;
     }
 
-    /// Settles the first `len` messages, of which the handler has named those that have failed.
+    /// Settles the first `len` messages, of which the handler has reported `named` as failed.
     async fn conclude_named(&mut self, len: usize, named: &[NamedFailure]) {
-        // In an ordered batch, everything after the first failure comes again.
+        // In an ordered batch, everything after the first failure is redelivered.
         let keys = self.keys(&self.rest);
         let len = if keys.is_empty() { len } else { named[0].index + 1 };
         let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
@@ -267,7 +269,7 @@ where
         }
         let supervisor = self.supervisor;
         let must_wait = |it: &S::Delivery| supervisor.order_key(it).is_some_and(|key| keys.contains(&key));
-        // The parts cover the end of `rest`, the last one first.
+        // `parts` is a stack, so its first entry describes the end of `rest`.
         let mut from_the_end = self.rest.iter().rev();
         self.parts.retain_mut(|len| {
             *len = from_the_end.by_ref().take(*len).filter(|it| !must_wait(it)).count();
@@ -280,7 +282,7 @@ where
     }
 }
 
-/// How many messages of `batch` its first call gets.
+/// Returns how many messages of `batch` are passed to the first handler call.
 pub(crate) fn first_part<S: Supervisor>(supervisor: &S, batch: &[S::Delivery]) -> usize {
     let key = supervisor.order_key(&batch[0]);
     if batch[0].attempt() > 2 && key.is_some() && batch.iter().all(|it| supervisor.order_key(it) == key) {
@@ -300,5 +302,5 @@ fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between the calls for the single messages of a batch while every call fails.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
-/// How long the messages wait that an interrupted search gives back. A closed consumer would otherwise try the failed batch again at once.
+/// The redelivery delay for messages that an interrupted search gives back. Without it, a closed consumer would retry the failed batch immediately.
 const GIVE_BACK_PAUSE: Duration = Duration::from_secs(1);

@@ -1,4 +1,6 @@
-//! The numbers of messages by their outcome.
+//! Counts messages by outcome, for the reports of `run` and `shutdown`.
+//!
+//! Each handler carries an [`InProgress`] guard, whose `Drop` counts the outcome. Cancelled and panicking handlers are therefore counted too.
 
 use std::{
     sync::{
@@ -13,21 +15,19 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The messages that [`PopConsumer::run`](crate::PopConsumer::run) has passed to its function, by their outcome. For the other consumers, see
+/// Counts the messages that `run` passed to its handler, by outcome. The fields are described for [`PopConsumer::run`](crate::PopConsumer::run). For the other consumers, see
 /// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed) and
 /// [`PullShutdownReport::processed`](crate::PullShutdownReport::processed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerReport {
-    /// Messages that the broker has confirmed as processed.
+    /// Messages whose ack the broker confirmed.
     pub acked: u64,
-    /// Messages for which the function returned an error or panicked. They are delivered again, or have become dead letters.
+    /// Messages whose handler returned an error, panicked or timed out. They are redelivered, or were moved to the dead-letter queue.
     pub failed: u64,
-    /// Messages that were processed, but whose ack was not confirmed. They may be delivered again. This includes those of a batch
-    /// whose record was not acked because of another message.
+    /// Messages that were processed, but whose ack was not confirmed. They may be redelivered. This includes messages of a batch stored as one record, if another message kept that record from being acked.
     pub unconfirmed: u64,
-    /// Messages whose processing was stopped. At the bound of a shutdown they are returned to their brokers, and delivered again at once.
-    /// If the future of `run` was dropped, they are delivered again after their invisible time.
+    /// Messages whose handler was cancelled. If a shutdown ran out of time, they are returned to their brokers and redelivered immediately. If the `run` future was dropped, they are redelivered after their invisible time.
     pub stopped: u64,
 }
 
@@ -43,9 +43,9 @@ pub struct ConsumerShutdownReport {
     /// Buffered messages that their brokers have taken back, so that other consumers receive them at once. A batch that is stored as one
     /// record counts once.
     pub returned: u64,
-    /// The same whose return was not confirmed within the bound. They are delivered again after their invisible time at the latest.
+    /// Buffered messages whose return was not confirmed in time. They are redelivered after their invisible time at the latest.
     pub unreturned: u64,
-    /// Messages that this consumer has moved to the dead letters. A batch that is stored as one record counts once.
+    /// Messages that this consumer moved to the dead-letter queue.
     pub dead_letters: u64,
     /// Deliveries of messages that [cannot be read](crate::PopConsumerBuilder::on_unreadable).
     pub unreadable: u64,
@@ -60,7 +60,7 @@ pub(crate) enum Handled {
     Acked,
     Failed,
     Unconfirmed,
-    /// It was given back, because an earlier message of its ordered batch has failed.
+    /// The message was given back, because an earlier message of its ordered batch failed.
     Postponed,
 }
 
@@ -76,16 +76,15 @@ struct Counts {
     runs: Mutex<Vec<Arc<Counts>>>,
 }
 
-/// What has happened to a message. A snapshot reads the counts in this order, which has a later event of a message before an earlier
-/// one. So a snapshot never has more ends than beginnings, and no difference is negative.
+/// An event in a message's life. A snapshot reads the counters in declaration order, which puts later events before earlier ones. It therefore never sees more completions than starts, and no difference is negative.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// The ends of [`Acking`](Self::Acking).
+    /// This event and the next complete an [`Acking`](Self::Acking).
     AckConfirmed,
     AckFailed,
     /// The record of an [`Unconfirmed`](Self::Unconfirmed) message was acked.
     RecordAcked,
-    /// The ends of [`Begun`](Self::Begun).
+    /// The events from here to `Postponed` complete a [`Begun`](Self::Begun).
     Acking,
     Acked,
     Failed,
@@ -103,7 +102,7 @@ enum Event {
 
 const EVENTS: usize = Event::Unreadable as usize + 1;
 
-/// Messages that are processed together. The drop counts their outcome.
+/// A guard for messages that are processed together. Dropping it counts their outcome.
 #[derive(Debug)]
 pub(crate) struct InProgress {
     counters: Counters,
@@ -115,7 +114,7 @@ pub(crate) struct InProgress {
 }
 
 impl ConsumerReport {
-    /// The messages that have ended since `before`, as the shutdown of a client counts them.
+    /// Converts the counts since `before` into the form of a client's shutdown report.
     pub(crate) fn since(self, before: Self) -> ShutdownReport {
         let growth = |count: fn(Self) -> u64| {
             usize::try_from(count(self).saturating_sub(count(before))).unwrap_or(usize::MAX)
@@ -130,10 +129,11 @@ impl ConsumerReport {
 }
 
 impl Counters {
-    /// New counters for one run, whose changes also apply to these.
+    /// Creates the counters of one run. Snapshots of `self` include them.
     pub(crate) fn of_run(&self) -> Self {
         let run = Self::default();
         let mut runs = self.0.runs();
+        // Counters with no other owner belong to a finished run. Merge them, so that the list stays short.
         for ended in runs.extract_if(.., |run| Arc::get_mut(run).is_some()) {
             self.0
                 .events
@@ -188,7 +188,7 @@ impl Counters {
         self.snapshot().acking() > 0
     }
 
-    /// The numbers at this moment. Messages that are still processed count as stopped, and those that wait for their acks as unconfirmed.
+    /// Returns the current counts. Messages still in progress count as stopped, and messages with a pending ack as unconfirmed.
     pub(crate) fn report(&self) -> ConsumerShutdownReport {
         let counts = self.snapshot();
         let mut processed = counts.ended();
@@ -273,7 +273,7 @@ impl InProgress {
         self
     }
 
-    /// Counts the outcome, and returns the counters.
+    /// Counts the outcome by dropping `self`, and returns the counters.
     pub(crate) fn end(self) -> Counters {
         self.counters.clone()
     }

@@ -1,4 +1,4 @@
-//! What a kind of consumer does for its handlers, and how a handler can end.
+//! The [`Supervisor`] trait, which the `fetch` and `pop` engines implement, and the outcomes of a handler.
 
 use std::{any::Any, fmt, ops::Deref, time::Duration};
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{consumer::delivery::state::DeliveryState, message::received::ReceivedMessage};
 
-/// What a kind of consumer does for the messages of its handlers.
+/// Keeps messages reserved while their handler runs, and settles them afterwards.
 pub(crate) trait Supervisor: Send + Sync + 'static {
     type Delivery: Deref<Target = ReceivedMessage> + Send + Sync + 'static;
 
@@ -41,8 +41,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     /// Whether the future of a handler may get its first poll.
     fn may_begin(&self, deliveries: &[Self::Delivery]) -> bool;
 
-    /// Waits for `process`, and keeps the messages from other consumers meanwhile. `None` if it had to be
-    /// stopped.
+    /// Awaits `process` while keeping the messages from being delivered to other consumers. Returns `None` if `process` had to be cancelled.
     fn supervise<T: Send>(
         &self,
         deliveries: &[Self::Delivery],
@@ -64,7 +63,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     }
 }
 
-/// The outcome of a handler. `None` if it was stopped.
+/// The outcome of a handler. `None` if it was cancelled.
 pub(crate) type Processed = Option<Result<(), HandlerFailure>>;
 
 /// Why a handler has not processed its messages. An error, a panic and a timeout differ only in these values.
@@ -93,6 +92,5 @@ impl HandlerFailure {
     }
 }
 
-/// The reason after a panic. The text of the panic may contain the data of a user, so only the panic hook
-/// gets that text.
+/// The failure reason for a panic. The panic message may contain user data, so only the panic hook sees it.
 pub(crate) const PANICKED: &str = "the handler has panicked";

@@ -19,7 +19,7 @@ use tokio::{
 pub(crate) struct HandlerTimer(Option<Pin<Box<Sleep>>>);
 
 impl HandlerTimer {
-    /// Waits for `future`. Returns `None` if it has not ended within `limit` from this call.
+    /// Awaits `future`. Returns `None` if it does not complete within `limit` of this call.
     pub(super) fn timeout<F: Future>(
         &mut self,
         limit: Duration,

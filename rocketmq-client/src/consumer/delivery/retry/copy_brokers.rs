@@ -9,8 +9,7 @@ use crate::{
     protocol::route::{QueueData, TopicRoute},
 };
 
-/// The masters that are open for a copy of `message` by the cached routes, each with a topic whose route has it. The broker of the message
-/// is the first.
+/// Returns the masters that accept a copy of `message` according to the cached routes, each with a topic whose route lists it. The message's own broker comes first.
 pub(super) fn copy_brokers(
     routes: &Routes,
     message: &ReceivedMessage,
@@ -44,7 +43,7 @@ pub(super) fn copy_brokers(
     brokers
 }
 
-/// The number of queues of `topic` that consumers read at `broker`. `None` if the cached route does not have the broker.
+/// Returns the number of readable queues of `topic` at `broker`, or `None` if the cached route does not list the broker.
 pub(super) fn readable_queues(routes: &Routes, topic: &str, broker: &str) -> Option<i32> {
     queues_at(routes, topic, broker).map(|queues| if has(&queues, READ) { queues.read_queue_nums } else { 0 })
 }

@@ -1,7 +1,6 @@
 //! When a failed message is delivered again, and when it becomes a dead letter.
 //!
-//! [`RetryPolicy::destination`] decides that for all consumers and for every failure: an error, a panic, a timeout, or a call of the
-//! application. The consumers only differ in their defaults, and in how they bring the message there.
+//! [`RetryPolicy::destination`] decides this for all consumers and all failures: errors, panics, timeouts and explicit retries. Consumers differ only in their defaults, and in how they carry out the decision.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,14 +18,14 @@ pub(crate) struct RetryPolicy {
     pub(crate) delay: Option<Duration>,
     /// The delay after each attempt. The last one repeats.
     delays: Option<Arc<[Duration]>>,
-    /// No delay is longer.
+    /// The upper limit for all delays.
     limit: DelayLimit,
 }
 
 /// The longest delay that a kind of consumer can have.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DelayLimit {
-    /// The last of the default delay levels of brokers.
+    /// The longest of the brokers' default delay levels.
     TwoHours,
     /// Brokers cannot store the end of a longer invisible time (`timerMaxDelaySec`).
     ThreeDays,
@@ -38,7 +37,7 @@ impl RetryPolicy {
     }
 
     pub(crate) fn set_delays(&mut self, delays: impl IntoIterator<Item = Duration>) {
-        // An endless iterator becomes an error of the check.
+        // Take one delay too many, so that `check` rejects an endless iterator.
         self.delays = Some(delays.into_iter().take(MAX_DELAYS + 1).collect());
         self.delay = None;
     }
@@ -72,7 +71,7 @@ impl RetryPolicy {
         })
     }
 
-    /// The delay after a failure in `attempt`, for which the application has asked for `action`. `None` if no delay is set.
+    /// Returns the delay for `action` after `attempt` has failed, or `None` if no delay is configured.
     fn delay(&self, action: FailureAction, attempt: u32) -> Option<Duration> {
         let index = usize::try_from(attempt.saturating_sub(1)).unwrap_or(usize::MAX);
         match action {
@@ -83,7 +82,7 @@ impl RetryPolicy {
         }
     }
 
-    /// Where a message goes that has failed in `attempt` of at most `max_attempts`.
+    /// Decides between a retry and the dead-letter queue after `attempt` has failed.
     pub(crate) fn destination(&self, action: FailureAction, attempt: u32, max_attempts: u32) -> Destination {
         if action == FailureAction::DeadLetter || attempt >= max_attempts {
             Destination::DeadLetters

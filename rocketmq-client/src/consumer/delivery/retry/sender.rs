@@ -1,8 +1,6 @@
 //! Hands a failed message to a broker, as a retry or a dead letter.
 //!
-//! The client sends a copy of the message, which depends on nothing that a broker has stored. A send-back only names a position in the
-//! broker's log, and the broker confirms it even if another message is there or if it discards the result. So a send-back is the last resort
-//! for a message whose copy is refused, as under a queue lock, and is made only after the broker has shown that it is safe.
+//! The client normally sends a full copy of the message, which does not depend on what a broker has stored. The protocol's *send-back* request only names a position in the broker's log, and the broker confirms it even if a different message is there, or if it discards the result. A send-back is therefore the last resort when the copy is refused, for example because of a queue lock, and is used only after checking with the broker that it is safe.
 
 use std::{
     sync::{Arc, Once},
@@ -48,7 +46,7 @@ pub(crate) struct RetrySender {
 /// What becomes of a failed message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Destination {
-    /// Another attempt through `%RETRY%<group>`, or a dead letter after attempt `max_attempts`. Without a delay, it grows with each attempt.
+    /// A retry through `%RETRY%<group>`, or a dead letter after attempt `max_attempts`. If `delay` is `None`, the delay grows with each attempt.
     Retry {
         delay: Option<Duration>,
         max_attempts: u32,
@@ -81,7 +79,7 @@ impl RetrySender {
         }
     }
 
-    /// Sets the time for a copy at each broker. A send-back after it has the same time again, together with its checks. The wait for the window does not count.
+    /// Sets the time limit for a copy, per broker. A subsequent send-back and its checks get the same limit again. Waiting for capacity in the send window does not count.
     pub(crate) fn limit(self, limit: TimeLimit) -> Self {
         Self { limit, ..self }
     }
@@ -117,13 +115,14 @@ impl RetrySender {
         }
         let Err(error) = self.copy(message, target).await else { return Ok(()) };
         if MessageCopy::is_possible(message) && !is_refusal(error.error()) {
+            // A send-back would not help with a busy or unreachable broker.
             return Err(error);
         }
         let master = |topic| self.routes.master(topic, broker);
         let Some(master) = master(message.queue().topic()).or_else(|| master(message.topic())) else {
             return Err(error);
         };
-        // The check reads the whole record, so it needs the room of a copy.
+        // The check reads the whole record, so it takes as much of the window as a copy.
         let Ok(permit) = self.windows.acquire(message.queue().shared_broker(), message.body().len()).await
         else {
             return Err(error);
@@ -139,7 +138,7 @@ impl RetrySender {
         sent.map_err(|last| SettleError::new(last.clone(), combined(error.certainty(), last.certainty())))
     }
 
-    /// Whether `master` shows that it has `message` at its position, and would store it where the group reads it.
+    /// Checks that `message` is at its log position at `master`, and that a send-back would store it where the group reads it.
     ///
     /// Java's consumers make neither request, so a broker may refuse or ignore them. The message then stays unsettled.
     async fn may_send_back(
@@ -221,7 +220,7 @@ impl RetrySender {
                     .acquire(&broker.name, message.body().len())
                     .await
                     .map_err(SettleError::not_sent)?;
-                // Made within the window, since each compression takes a thread.
+                // Built while holding the permit, because each compression occupies a thread.
                 let copy = MessageCopy::new(message, &self.group, self.routes.namespace()).await;
                 let copy = copy.ok_or_else(|| SettleError::not_sent(no_body()))?;
                 let sent = self.copy_to(&copy, broker, topic, target).await;
@@ -247,7 +246,7 @@ impl RetrySender {
         let send = |peer: Peer| async move {
             let send = |target| copy.send(&self.transport, &broker.name, &peer, target, options);
             match send(target).await {
-                // A retry topic without queues leads to no dead letter either.
+                // Dead letters normally go via the retry topic. It has no queues, so write to the dead-letter topic directly.
                 Err(no_queues @ OperationError::NoRetryQueues { .. })
                     if target == CopyTarget::DeadLetters =>
                 {
@@ -268,7 +267,7 @@ impl RetrySender {
     }
 }
 
-/// Whether a broker has refused a copy for a reason that a send-back may not have. A busy or silent broker needs no further requests.
+/// Whether the broker refused the copy for a reason that may not apply to a send-back. A busy or unresponsive broker is not sent more requests.
 fn is_refusal(error: &OperationError) -> bool {
     match error {
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark) != StatusClass::Unavailable,
@@ -281,5 +280,5 @@ fn no_body() -> OperationError {
     OperationError::Unreadable { content: "record", reason: Arc::new(reason) }
 }
 
-/// Java's default. A dead letter is made whatever the count.
+/// Java's default. The value does not affect an explicit request for a dead letter.
 const JAVA_MAX_RETRIES: i32 = 16;

@@ -1,7 +1,6 @@
-//! The locks of a member at one broker.
+//! Sends a member's lock and unlock requests to one broker. Only that broker's assignment task uses it.
 //!
-//! Ordered members use the locks of the group, as Java's do. Unordered ones take an advisory lock under another name: its release tells the next
-//! owner that the offset is final. Under the name of the group, a lock would make brokers turn Java's retries into dead letters.
+//! Ordered members lock in the group's name, as Java members do. Unordered members take an advisory lock under another name, whose release tells the next owner that the offset is final. They cannot use the group's name, because brokers would then turn the retries of Java members into dead letters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +36,7 @@ pub(super) struct Locks {
     broker: Arc<str>,
     /// The locks that the member may hold and does not need, each with the time when it was abandoned.
     unneeded: BTreeMap<MessageQueue, Instant>,
-    /// The locks that an unanswered unlock may still remove, each with the end of that risk. An ordered member does not rely on these locks.
+    /// The locks that an unconfirmed unlock request may still remove, and until when. An ordered member does not rely on these locks.
     doubtful: BTreeMap<MessageQueue, Instant>,
 }
 
@@ -54,7 +53,7 @@ impl Locks {
         listed.or_else(|| topics.find_map(|topic| routes.unlisted_master(&topic.name, &self.broker)))
     }
 
-    /// Takes or renews the locks of `queues`. Returns those that were granted.
+    /// Acquires or renews the locks of `queues`. Returns the queues whose lock was granted and is not in doubt.
     pub(super) async fn lock(
         &mut self,
         queues: Vec<MessageQueue>,
@@ -78,11 +77,13 @@ impl Locks {
 
     /// Releases the abandoned locks. After a failure the next call tries again.
     pub(super) async fn unlock(&mut self) {
+        // Older locks have expired at the broker.
         self.unneeded.retain(|_, since| since.elapsed() < LOCK_LIFE);
         let queues: Vec<_> = self.unneeded.keys().cloned().collect();
         if self.unlock_for(&self.member.id, &queues).await {
             self.unneeded.clear();
         } else if self.member.needs_locks() {
+            // The broker may execute the unlock late, and so remove a lock that is acquired in the meantime.
             self.doubtful.extend(queues.into_iter().map(|queue| (queue, Instant::now() + LATE_REQUEST)));
         }
     }
@@ -93,7 +94,7 @@ impl Locks {
         with_second_attempt(|| self.unlock_for(&self.member.id, &queues)).await;
     }
 
-    /// Releases those locks of `queues` that `holder` has. Returns false if another request may be needed.
+    /// Unlocks those `queues` that `holder` has locked. Returns false if the request should be retried.
     pub(super) async fn unlock_for(&self, holder: &str, queues: &[MessageQueue]) -> bool {
         if queues.is_empty() {
             return true;
@@ -142,7 +143,7 @@ impl Locks {
         self.member.qualified_group() + if self.member.needs_locks() { "" } else { ADVISORY }
     }
 
-    /// Logs `error` once a minute, and returns it. The broker may have moved, so the routes are looked up again.
+    /// Logs `error` at most once a minute, and returns it. A transient error also refreshes the routes, because the broker may have moved.
     fn failed(&self, error: ReceiveError) -> ReceiveError {
         let Member { client, fetcher, group, .. } = &*self.member;
         if !error.is_permanent() {
@@ -168,5 +169,5 @@ impl Locks {
     }
 }
 
-/// An advisory lock has this suffix after the name of the group. Members of other releases use the same suffix, so it cannot change.
+/// The suffix added to the group name for advisory locks. Members of other releases use the same suffix, so it cannot change.
 const ADVISORY: &str = "%handover";

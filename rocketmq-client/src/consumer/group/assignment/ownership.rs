@@ -1,4 +1,6 @@
-//! A queue that a member has taken, until it is committed and removed. [`Phase`] has the steps.
+//! An owned queue, from its acquisition to its last commit and removal. [`Phase`] lists the steps.
+//!
+//! On each iteration, the broker's assignment task calls [`QueueOwnership::advance`] and then [`QueueOwnership::remove_if_over`]. Neither sends a request: the commit task in `fetch/commit.rs` commits, and the assignment task unlocks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +17,7 @@ use crate::consumer::{
     offsets::position::log_leftovers,
 };
 
-/// One queue that the member has taken. If this value is dropped with its runtime, the queue stays in the buffer.
+/// A queue that the member owns. Dropping this value only updates a metric. If the runtime shuts down, the queue therefore stays in the buffer for the next task to adopt.
 pub(super) struct QueueOwnership {
     member: Arc<Member>,
     pub(super) queue: Queue,
@@ -23,21 +25,21 @@ pub(super) struct QueueOwnership {
     pub(super) is_locked: bool,
     /// Whether the queue is in the share of the member.
     pub(super) is_wanted: bool,
-    /// When the queue has left the share.
+    /// When the queue left the share.
     given_up_at: Option<Instant>,
-    /// Set while the queue of a closed member has a message that no receiver takes: since when, and the state of the receivers then.
+    /// Set while the member is closed and no receiver takes the queue's next message: when that wait began, and the receivers' state at that time.
     untaken: Option<(Instant, IdleReceivers)>,
     released_at: Option<Instant>,
-    /// Set once the handlers of the released queue have ended, if the application has such a hook.
+    /// The call of `before_release`, if configured. It starts once the released queue's handlers have finished.
     hook: Option<ReleaseHook>,
-    /// The offset to commit, and since when that offset has stood still before an unfinished message.
+    /// The offset to commit, and since when it has been stalled at an unfinished message.
     standing: (Option<i64>, Instant),
 }
 
 /// The state of a closed member in which no message of any queue is in progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct IdleReceivers {
-    /// The number of finished messages of all queues. If it has grown, a receiver was at work between two looks.
+    /// The number of finished messages across all queues. If it has grown, a receiver was active between two checks.
     finished: u64,
 }
 
@@ -87,19 +89,21 @@ impl QueueOwnership {
         self.released_at.is_none() || self.hook.as_ref().is_some_and(ReleaseHook::is_running)
     }
 
+    /// Starts the hand-over: the queue is no longer pulled, and drains.
     pub(super) fn give_up(&mut self) {
         self.is_wanted = false;
         self.given_up_at.get_or_insert_with(Instant::now);
         self.queue.update(|state| state.advance(Phase::Draining));
     }
 
-    /// Ends the hand-over, because the queue is in the share again. One that is already released is taken anew after its removal.
+    /// Cancels the hand-over, because the queue is back in the share. A queue that was already released is acquired again after its removal.
     pub(super) fn keep(&mut self) {
         self.is_wanted = true;
         self.given_up_at = None;
         self.queue.fetcher.update(|buffer| buffer.reactivate(self.queue.id));
     }
 
+    /// Stops delivering and committing, because another member may own the queue by now.
     pub(super) fn lose(&self, cause: &str) {
         if !self.is_lost() {
             self.queue.fetcher.update(|buffer| buffer.advance(self.queue.id, Phase::Lost));
@@ -109,11 +113,11 @@ impl QueueOwnership {
         }
     }
 
-    /// When the queue is released at the latest, if it is being given up.
+    /// Returns the deadline for releasing the queue, if it is being given up.
     fn stop_at(&self) -> Option<Instant> {
         let since =
             match (self.given_up_at, self.queue.read(|state| state.lifecycle.last_progress()).flatten()) {
-                // The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
+                // The next owner of an ordered queue waits for the lock indefinitely, so each finished message restarts the timeout.
                 (Some(at), Some(progress)) if self.member.needs_locks() => Some(at.max(progress)),
                 (at, _) => at,
             };
@@ -122,18 +126,18 @@ impl QueueOwnership {
         [handover, untaken, *self.member.stop_at.borrow()].into_iter().flatten().min()
     }
 
-    /// Records since when the queue has had a message that could begin, while the receivers have stayed `idle`.
+    /// Tracks how long the queue has had a deliverable message while the receivers stayed `idle`.
     fn watch_receivers(&mut self, idle: Option<IdleReceivers>, now: Instant) {
         self.untaken = match (idle, self.untaken) {
             (None, _) => None,
             _ if self.queue.read(QueueState::has_ready) != Some(true) => None,
-            // No message has finished since the last look, so the wait goes on.
+            // No message has finished since the last check, so the same wait continues.
             (Some(idle), Some((since, before))) if idle == before => Some((since, idle)),
             (Some(idle), _) => Some((now, idle)),
         };
     }
 
-    /// Releases the queue if it is drained or its time is up.
+    /// Checks the lease, releases the queue if it has drained or its deadline has passed, and warns of a stalled offset.
     pub(super) fn advance(&mut self, idle: Option<IdleReceivers>, now: Instant) {
         if self.queue.read(|state| state.has_lease(now)) == Some(false) {
             self.lose("its lock was not renewed in time");
@@ -186,20 +190,22 @@ impl QueueOwnership {
         }
     }
 
-    /// Removes the queue if nothing is left to wait for: stopped handlers and then the hook have ended, and the offset is committed. No commit follows.
+    /// Removes a released queue once its cancelled handlers have stopped, `before_release` has completed, and the offset is committed. Returns `None` until then. No commit is sent after the removal.
     pub(super) fn remove_if_over(&mut self, now: Instant) -> Option<Removed> {
         let released_at = self.released_at?;
         if self.queue.read(|state| state.lifecycle.in_progress())? > 0 && now - released_at < STOP_LIMIT {
+            // Give cancelled handlers a moment to stop.
             return None;
         }
         if self.hook.is_none() {
             self.hook = ReleaseHook::begin(&self.member, &self.queue);
         }
         if self.is_in_use() {
+            // `before_release` is running in its own task, which signals its completion.
             return None;
         }
         self.queue.fetcher.update(|buffer| {
-            // The commit task applies this limit itself, since it may leave no gap between two commits.
+            // The commit task enforces this limit itself, because it may retry without a gap in which this task could remove the queue.
             buffer.update(self.queue.id, |state| state.stored.retry_until = Some(released_at + COMMIT_LIMIT));
             let state = buffer.get(self.queue.id)?;
             let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
@@ -209,6 +215,7 @@ impl QueueOwnership {
                 return None;
             }
             if lacks_commit && !state.stored.has_given_up() {
+                // The commit task will try again.
                 return None;
             }
             buffer.remove(self.queue.id);
@@ -216,13 +223,13 @@ impl QueueOwnership {
         })
     }
 
-    /// When the queue has to be looked at again, even without a signal.
+    /// Returns when the queue must be checked again if no signal arrives.
     pub(super) fn next_step(&self) -> Option<Instant> {
         let soon = Instant::now() + STOP_LIMIT;
         if self.released_at.is_some() {
             Some(soon)
         } else if self.queue.fetcher.closing.is_cancelled() {
-            // No signal tells that the receivers have become idle.
+            // There is no signal for receivers becoming idle, so poll.
             Some(self.stop_at().map_or(soon, |at| at.min(soon)))
         } else {
             self.stop_at()
@@ -236,9 +243,9 @@ impl Drop for QueueOwnership {
     }
 }
 
-/// How long a released queue waits for its stopped handlers, which need one poll to end. A handler that blocks its thread, or a message from `receive`, cannot be stopped.
+/// How long a released queue waits for its cancelled handlers, which need one more poll to stop. The wait is limited because a handler that blocks its thread, or work on a message from `receive`, cannot be cancelled.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
-/// How long the last commit is repeated if it fails.
+/// How long a failed last commit is retried.
 const COMMIT_LIMIT: Duration = Duration::from_secs(2);
-/// After this time, a message that holds the offset is logged.
+/// How long a message may stall the offset before a warning is logged.
 const STALL_WARNING: Duration = Duration::from_secs(60);

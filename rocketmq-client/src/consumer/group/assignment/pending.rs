@@ -1,4 +1,6 @@
-//! A queue in the share of a member that it has not taken yet.
+//! A queue that is assigned to the member but not acquired yet.
+//!
+//! The broker's assignment task requests the lock and reports each result here. This module decides when to try again, and when an unordered member stops waiting for the previous owner and takes the queue without the lock.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -18,11 +20,11 @@ pub(in crate::consumer::group) struct PendingQueue {
     /// The index of its topic.
     pub(super) topic: usize,
     since: Instant,
-    /// When each member has the route by which the queue is in this share. Until then another one may keep the queue.
+    /// When all members will have seen the route that assigns the queue to this member. Until then, another member may keep the queue.
     agreed_at: Instant,
-    /// How long the broker has taken to answer the requests for its lock.
+    /// The total round-trip time of the lock requests so far.
     in_requests: Duration,
-    /// How long the previous owner may need for the reads before its last commit.
+    /// How long the previous owner may need to read offsets before its last commit.
     for_reads: Duration,
     pub(super) next_attempt: Instant,
     /// `Some` once the lock was refused: the departed members whose advisory lock has been removed.
@@ -47,20 +49,20 @@ impl PendingQueue {
         }
     }
 
-    /// Records when the queues of the topic have last changed. No broker announces that, so the other members only see it at their next lookup.
+    /// Records when the topic's queues last changed. Brokers do not announce such a change, so the other members see it only at their next route lookup.
     pub(in crate::consumer::group) fn after_route_change(mut self, at: Option<Instant>) -> Self {
         self.agreed_at = at.map_or(self.since, |at| self.since.max(at + ROUTE_LAG));
         self
     }
 
-    /// Records a response about its lock after `round_trip`. This member would read the offsets of its share there in so many `rounds`.
+    /// Records that a lock request took `round_trip`. `rounds` is the number of round trips that this member would need to read all its offsets at the broker.
     pub(super) fn answered(&mut self, round_trip: Duration, rounds: usize) {
         self.in_requests += round_trip;
         // The previous owner can have twice the share, and may read it twice: for a regular commit, and for the last one.
         self.for_reads = round_trip.mul_f64(4.0 * rounds as f64);
     }
 
-    /// Records that another member has the lock, or that the request has failed with `error`. Returns whether the queue is taken all the same.
+    /// Records that another member holds the lock, or that the request failed with `error`. Returns whether to take the queue anyway.
     pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
         let settings = &member.settings;
         // A broker that is slow for this member is slow for the previous owner, too, who needs several requests to release the queue.
@@ -74,7 +76,7 @@ impl PendingQueue {
             {
                 return true;
             }
-            // The previous owner may have the advisory lock. The member waits until that owner must have finished, and the broker is not failing.
+            // The previous owner may hold the advisory lock, so wait until it must have finished. The broker does not count as failing.
             Some(ReceiveError::Unavailable { error, .. }) if !member.needs_locks() && is_unserved(error) => {
                 self.monitor.locked_out();
             }
@@ -84,7 +86,7 @@ impl PendingQueue {
                 self.monitor.locked_out();
             }
         }
-        // The holder of an advisory lock learns of the change, finishes and commits. If no listed member could be the holder, the holder is dead.
+        // A live holder of an advisory lock needs time to notice the rebalance, finish and commit. If no listed member uses advisory locks, the holder is dead, and a shorter wait suffices.
         let has_siblings = member.state().siblings.values().any(Option::is_none);
         let route_lag = if self.broken.is_some() { self.agreed_at - self.since } else { Duration::ZERO };
         let (limit, effect) = match (member.needs_locks(), has_siblings) {
@@ -101,6 +103,7 @@ impl PendingQueue {
         {
             tracing::warn!(group = %member.group, queue = %self.queue, waited_ms = self.since.elapsed().as_millis(), "another member has not released a queue: {effect}");
         }
+        // An ordered member only warns. It never takes a queue without the lock.
         waited >= limit && !member.needs_locks()
     }
 
@@ -110,12 +113,12 @@ impl PendingQueue {
         self.postpone();
     }
 
-    /// Whether the lock was refused, and that of the member with this id has not been removed since.
+    /// Whether the lock was refused, and no unlock has been sent in the name of member `id` since.
     pub(super) fn may_be_held_by(&self, id: &str) -> bool {
         self.broken.as_ref().is_some_and(|broken| !broken.contains(id))
     }
 
-    /// Sets the time of the next attempt. The pause begins short, as most hand-overs are, and grows because brokers log each refusal.
+    /// Schedules the next attempt. The backoff starts short because most hand-overs are quick, and grows because brokers log each refusal.
     fn postpone(&mut self) {
         self.next_attempt = Instant::now()
             + (self.since.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_secs(1));
@@ -123,6 +126,7 @@ impl PendingQueue {
 }
 
 const TAKEN: &str = "it is taken, and messages may be repeated";
+/// Extra time in each wait for the previous owner, for its requests and for late timers.
 const MARGIN: Duration = Duration::from_secs(2);
-/// How long a member may take to see a new route: its regular lookups are up to 33 s apart.
+/// How long a member may take to see a new route: the longest interval between route refreshes (33 s), plus a margin for the lookup and for noticing its result.
 const ROUTE_LAG: Duration = Duration::from_secs(35);

@@ -1,4 +1,4 @@
-//! The call of the application's `before_release` for one queue. It has a task of its own, so it holds up no other queue.
+//! Runs the application's `before_release` hook for one queue, on behalf of `ownership.rs`. Each call has its own task, so that it delays no other queue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,14 +13,14 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Dropping this value stops the call.
+/// A call of the hook. Dropping this value aborts its task.
 pub(super) struct ReleaseHook {
     ended: CancellationToken,
     _task: AbortOnDropHandle<()>,
 }
 
 impl ReleaseHook {
-    /// Begins the call. Its end wakes the task of the queue's broker. `None` if there is nothing to call.
+    /// Spawns the call, which wakes the broker's assignment task when it completes. Returns `None` if there is nothing to call.
     pub(super) fn begin(member: &Arc<Member>, queue: &Queue) -> Option<Self> {
         let hook = member.settings.before_release.clone().filter(|_| !queue.topic().settings.is_optional)?;
         let released = queue.read(|state| ReleasedQueue {
@@ -42,6 +42,7 @@ impl ReleaseHook {
                     tracing::warn!(group = %member.group, queue = %queue.name, "a queue is released although before_release has not succeeded");
                 }
             }
+            // Dropping the guard makes `is_running` false, which the woken task has to see.
             drop(running);
             queue.signals.broker.progress.notify_one();
         }));
@@ -67,5 +68,5 @@ async fn time_is_up(member: &Member) {
     }
 }
 
-/// What the call gets if handlers have used up the time of a shutdown: half of the second that is left.
+/// The time that the hook still gets if handlers have used up a shutdown's time: half of the last second, which `stop_time` reserves.
 const MIN_TIME: Duration = Duration::from_millis(500);

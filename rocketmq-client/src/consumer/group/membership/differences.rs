@@ -1,7 +1,6 @@
-//! Warnings about other members that do not fit this one.
+//! Warns if other members of the group are configured differently from this member.
 //!
-//! A broker keeps the topics and the model of the last heartbeat, and the newest filter. So a member reads them before each heartbeat of its own,
-//! and after another member has joined.
+//! A broker keeps the topics and the message model of the latest heartbeat, and the newest filter. The membership task therefore reads them before its own heartbeat overwrites them, and after another member has joined.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +21,7 @@ use crate::{
     },
 };
 
-/// Compares a member with what one server has.
+/// Compares a member's settings with the group's settings at one server.
 #[derive(Default)]
 pub(super) struct Comparison {
     /// The other members in the last list.
@@ -54,7 +53,7 @@ impl Comparison {
         };
         let stored = match optional_requests.call(OptionalRequest::Comparison, peer, call, warn).await {
             Ok(stored) if !stored.connection_set.is_empty() => stored,
-            // The membership reports a server that fails.
+            // The membership task reports a failing server.
             Ok(_) | Err(_) => return,
         };
         for difference in differences(own, &stored).into_iter().take(MAX_LINES) {

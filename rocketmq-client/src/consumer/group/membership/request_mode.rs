@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// Asks the brokers of the topic with this index for its mode once a minute. A retry topic and a broadcasting group have no mode.
+/// Checks the request mode of the topic with this index at its brokers, once a minute. Retry topics and broadcasting groups have no mode.
 pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize) {
     let topic = &member.fetcher.topics[topic];
     if topic.settings.is_optional || member.is_broadcast() {
@@ -41,7 +41,7 @@ pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize)
     }
 }
 
-/// The mode of `topic` at the server `peer`. `None` if the server does not tell.
+/// Returns the request mode of `topic` at `peer`, or `None` if the server does not report it.
 async fn mode_at(member: &Member, topic: &str, peer: &Peer) -> Option<RequestMode> {
     let Member { client, group, optional_requests, .. } = member;
     let request = QueryAssignment {

@@ -1,6 +1,6 @@
-//! Processing one message on the request of an operator, whoever owns its queue.
+//! Processes a single message at an operator's request, regardless of who owns its queue.
 //!
-//! The message gets a queue of its own, which is served like the others but is never committed. So `run` and `receive` need no second path.
+//! The message is put into a temporary queue, which is delivered like any other but never committed, so `run` and `receive` need no special case. [`RemoveOnDrop`] removes that queue afterwards.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
     })
 }
 
-/// Processes one message. The inner result is that of the application, and the outer error says why there is none.
+/// Processes one message. The inner result is the application's. The outer error explains why the application gave no result.
 async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(), String>, String> {
     let group = &member.group;
     let message_id = Excerpt::name(message.message_id());
@@ -90,6 +90,7 @@ async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(),
         if let Ok(Some(result)) = timeout(MAX_WAIT, results.recv()).await {
             return Ok(result);
         }
+        // Give up only if the message is still buffered. A running handler is waited for.
         if queue.0.read(|queue| queue.buffered().messages > 0) == Some(true) {
             return Err(format!("the application has not taken the message within {MAX_WAIT:?}"));
         }
@@ -105,5 +106,5 @@ impl Drop for RemoveOnDrop {
 }
 
 const OWN_OFFSETS: &str = "this member keeps its own offsets (choose_start), and a message out of turn would make it skip earlier ones";
-/// Brokers wait 10 s for the response.
+/// How long the message waits for a receiver. Shorter than the 10 s for which brokers wait for the response.
 const MAX_WAIT: Duration = Duration::from_secs(8);

@@ -17,7 +17,7 @@ use crate::{
     runtime::system::unix_time,
 };
 
-/// The offsets of the member's queues of `topic`, which has its namespace.
+/// Returns the member's offsets in `topic`, whose name includes the namespace.
 pub(super) fn offsets(member: &Member, topic: &str) -> MemberOffsets {
     let offsets = of_queues(member, |queue| Some((member.queue_name(&queue.name), queue.offset()?)));
     MemberOffsets {

@@ -1,4 +1,4 @@
-//! The figures that a member takes at intervals: its totals, its lag, and its load.
+//! Periodically samples a member's totals, lag and load.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use crate::consumer::{
     group::member::Member,
 };
 
-/// Never ends.
+/// Samples until the main task aborts it.
 pub(in crate::consumer::group) async fn run(member: Arc<Member>) {
     let awaits_queue = || !member.awaited_queues().is_empty();
     tokio::join!(sample_topics(&member), fetch::load::run(&member.fetcher, awaits_queue));
