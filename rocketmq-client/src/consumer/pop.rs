@@ -1,25 +1,22 @@
-//! The consumer whose brokers lend each message to one member of its group (POP).
+//! [`PopConsumer`], for which brokers lease each message to one member of the group (POP).
 //!
 //! A broker hides a message from other consumers for an *invisible time*, and delivers it again unless it is acked by then. So this consumer
 //! has no queues of its own, and tracks no offsets.
 //!
 //! # Parts
 //!
-//! | part | files | owner |
-//! |---|---|---|
-//! | `PopShared`: starts the tasks, and hands messages out | `receive.rs` | the handles; the drop of the last one closes the consumer |
-//! | one task that follows the route, and returns surplus messages | `main_task.rs` | `PopShared` |
-//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `source_task.rs`, `ordered.rs`, `renewal.rs` | the task that follows the route |
-//! | `Poller`: makes one request | `poller.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
-//! | what limits the consumer | `load.rs`, `progress.rs` | the task that follows the route |
-//! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
-//! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
-//! | `Handlers`: keeps the messages of `run` invisible, and settles them | `handler.rs` | `PopShared`, and the tasks that run handlers |
-//! | `Settler`: tells brokers the outcomes | `settle.rs`, with `ack_queues.rs`, `background_acks.rs` and `dead_letters.rs` | the pollers and each delivery, so an ack works after the close |
+//! - `PopShared` (`receive.rs`) starts the tasks and delivers messages. The handles own it, and its `Drop` closes the consumer.
+//! - The main task (`main_task.rs`) watches the route, returns surplus messages, and samples the load (`load.rs`, `progress.rs`). `PopShared` owns it.
+//! - The main task owns one task per *source*, which is a broker or an ordered queue (`source.rs`, `source_task.rs`, `ordered.rs`, `renewal.rs`).
+//! - `Poller` makes one request (`poller.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs`). Each task has a clone.
+//! - The pollers share the buffer (`buffer.rs`), under the lock of their flow-control window.
+//! - The messages of a response share its receipt handles and invisible times (`lease.rs`, `batch_message.rs`).
+//! - `Handlers` (`handler.rs`) keeps the messages of `run` invisible, and *settles* them: it acks, retries or dead-letters them. `PopShared` and the handler tasks share it.
+//! - `Settler` sends these outcomes to the brokers (`settle.rs`, with `ack_queues.rs`, `background_acks.rs` and `dead_letters.rs`). The pollers and all deliveries share it, so acks still work after the close.
 //!
 //! # The life of a message
 //!
-//! 1. The task of a source waits for room in the buffer, and makes a request. The invisible time begins with the response.
+//! 1. A source's task waits for buffer capacity, and sends a request. The invisible time starts with the response.
 //! 2. The message waits in the buffer with its lease. After a close or a long pause, it goes back to its broker from there.
 //! 3. A receiver takes it as a [`Delivery`] (`delivery.rs`). For a handler of `run`, the invisible time is extended until the handler ends.
 //! 4. The settler sends the outcome. A success is an ack. A failure sets the invisible time to the retry delay. In the last attempt, the
@@ -120,16 +117,15 @@ use crate::{
     runtime::{futures::boxed, tasks::RestartableTask},
 };
 
-/// Receives the messages of a topic for a consumer group. A handle is cheap to clone.
+/// A consumer that uses RocketMQ's POP protocol, in which the broker distributes individual messages among a group's consumers.
 ///
-/// The consumers of a group share the messages of the topic: each message is delivered to one of them, and again after its invisible time
-/// unless it was acked. If it fails in attempt 16 ([`PopConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
-/// version 5.0 or later, and does not work behind the proxy. If in doubt, take a [`GroupConsumer`](crate::GroupConsumer).
+/// It requires brokers of version 5.0 or later, and does not work behind the proxy. If in doubt, use a [`GroupConsumer`](crate::GroupConsumer).
 ///
-/// Messages are requested before the application receives them, up to [`PopConsumerBuilder::max_buffered`]. Acks and all other requests of the
-/// client complete whatever the application does with the messages that it has.
+/// The broker delivers each message to one consumer, and hides it from the others for the [invisible time](PopConsumerBuilder::invisible_time). Unless the message is acknowledged by then, it is redelivered. If its last attempt fails (the 16th, unless [`PopConsumerBuilder::max_attempts`] is set), it is moved to the dead-letter queue `%DLQ%<group>`.
 ///
-/// Dropping the last handle ends the requests and returns buffered messages to the brokers.
+/// The consumer prefetches up to [`PopConsumerBuilder::max_buffered`] messages. An application that holds on to messages or stops receiving never blocks acks or the client's other requests.
+///
+/// The handle is cheap to clone. Dropping the last clone stops polling, and returns buffered messages to the brokers.
 ///
 /// # Examples
 ///
@@ -150,12 +146,12 @@ use crate::{
 pub struct PopConsumer(Arc<PopShared>);
 
 impl PopConsumerBuilder {
-    /// Checks the settings and creates the consumer. No message is requested before the first [`PopConsumer::receive`].
+    /// Validates the settings and creates the consumer. It requests no messages before the first [`PopConsumer::receive`] or [`PopConsumer::run`].
     ///
     /// # Errors
     ///
-    /// The first invalid setting. [`BuildError::ConsumerGroupInUse`] if the client has a consumer of the group with another filter or order for
-    /// the topic.
+    /// - The error for the first invalid setting.
+    /// - [`BuildError::ConsumerGroupInUse`] if this client already has a consumer of the same group and topic with a different filter or ordering.
     pub fn build(self) -> Result<PopConsumer, BuildError> {
         self.check()?;
         let client = &self.client;
@@ -203,7 +199,7 @@ impl PopConsumerBuilder {
             StartPosition::Earliest => QueuePosition::Earliest,
             StartPosition::Latest => QueuePosition::Latest,
         };
-        // A broker would begin a young queue at 0, too.
+        // Like the broker, start at offset 0 if the queue's first message is still in memory.
         let rule = StartRule { position, young_queues: Uncommitted::Zero, queues: None, is_stored: true };
         let store = OffsetStore::new(Arc::clone(&self.client), Arc::clone(&self.common.group), None, None);
         let group = GroupStart::new(Arc::new(store), poller.monitor.clone(), rule);
@@ -248,16 +244,15 @@ impl PopConsumerBuilder {
 }
 
 impl PopConsumer {
-    /// Waits until each broker of the topic has accepted the consumer and has a position for its group. So the group receives every message that
-    /// is sent afterwards. No message is requested yet, so no invisible time begins.
+    /// Waits until every broker of the topic has accepted the consumer and has a start position for its group. The group then receives every message sent afterwards. No messages are requested yet, so no invisible time starts.
     ///
     /// The call is optional. Without it, a new group gets its positions some time after the first [`receive`](Self::receive) has begun.
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
-    /// The consumer can be used after an error, and the method can be called again.
+    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a missing topic. Slow servers do not cause an error.
+    ///
+    /// The consumer remains usable after an error, and `start` can be called again.
     ///
     /// # Cancel safety
     ///
@@ -269,7 +264,7 @@ impl PopConsumer {
         poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
     }
 
-    /// Returns the state of the consumer, and which name servers and brokers cannot be asked for messages at the moment.
+    /// Returns the consumer's state, and which name servers and brokers are currently failing.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
         let Poller { monitor, closing, .. } = &self.0.poller;
@@ -280,8 +275,7 @@ impl PopConsumer {
     ///
     /// # Errors
     ///
-    /// Only [permanent](ReceiveError::is_permanent) ones: all brokers reject the consumer, or the topic does not exist. During other failures the
-    /// consumer continues at the remaining brokers. They are logged, and [`status`](Self::status) has them.
+    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer, the topic does not exist, or the consumer is closed. Transient failures are logged and reported by [`status`](Self::status), while the consumer continues with the remaining brokers.
     ///
     /// # Cancel safety
     ///
@@ -290,19 +284,17 @@ impl PopConsumer {
         receive(self.source()).await
     }
 
-    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
     ///
-    /// A batch ends once its bodies have [`PopConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
-    /// body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
+    /// A batch is also complete once its decompressed bodies reach [`PopConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// Each delivery is settled by itself. Acks that are awaited together share requests.
+    /// Each delivery is acknowledged separately. Acks that are awaited concurrently are batched into shared requests.
     ///
-    /// In an [ordered](PopConsumerBuilder::ordered) consumer, a batch has the consecutive messages of one queue that one response has brought: at
-    /// most 32. It has no more than the queue's share of [`PopConsumerBuilder::max_buffered`] if that is set.
+    /// In an [ordered](PopConsumerBuilder::ordered) consumer, a batch contains consecutive messages of one queue from a single response, so at most 32. If [`PopConsumerBuilder::max_buffered`] is set, the batch is also limited to the queue's share of that limit.
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next call.
     ///
     /// # Cancel safety
     ///
@@ -311,9 +303,9 @@ impl PopConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. It waits for at most half of the invisible time, and not at all in an ordered consumer.
+    /// A batch may be larger than `max_buffered`. The wait is capped at half of the first message's remaining invisible time. An ordered consumer does not wait at all.
     ///
     /// # Errors
     ///
@@ -331,9 +323,9 @@ impl PopConsumer {
         receive_batch(self.source(), BatchLimit { max, wait }).await
     }
 
-    /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
     ///
-    /// Several streams and calls of [`receive`](Self::receive) share the messages.
+    /// If there are several streams or [`receive`](Self::receive) calls, each message goes to only one of them.
     ///
     /// # Cancel safety
     ///
@@ -364,29 +356,25 @@ impl PopConsumer {
         })
     }
 
-    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
     ///
-    /// A message is acked when its future returns `Ok`. After an error, a panic or the [`PopConsumerBuilder::process_timeout`] it is delivered
-    /// again after the [`PopConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
+    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or exceeds the [`PopConsumerBuilder::process_timeout`], the message is redelivered according to [`PopConsumerBuilder::retry_delays`]. A [`HandlerError`](crate::HandlerError) can choose another delay or the dead-letter queue.
     ///
-    /// The invisible time is extended while a message is processed. [`PopConsumerBuilder::on_expired`] says if that has failed.
+    /// The invisible time is extended automatically while a handler runs. [`PopConsumerBuilder::on_expired`] notifies you if it expires anyway.
     ///
-    /// An ack does not count toward `concurrency`: it is sent [in the background](Delivery::ack_in_background), and `run` waits for all
-    /// before it returns. A message of a batch that is stored as one record counts until its ack is confirmed.
+    /// Acks do not count toward `concurrency`: they are sent [in the background](Delivery::ack_in_background), and `run` waits for all of them before it returns. The exception is a message from a batch stored as one record, which counts until its ack is confirmed.
     ///
-    /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an
-    /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
-    /// see its sources.
+    /// Failures are logged as warnings, and similar warnings are aggregated. The log shows the source chain of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an `io::Error`. Other types are formatted with `{:#}`, which includes the causes for `anyhow` and `eyre`. To see the sources of your own error type, box it.
     ///
-    /// After [`close`](Self::close), the messages in progress are finished. [`shutdown`](Self::shutdown) stops those that take too long.
+    /// After [`close`](Self::close), running handlers are allowed to finish. [`shutdown`](Self::shutdown) cancels handlers that take too long.
     ///
     /// # Errors
     ///
-    /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error.
+    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the consumer is closed, `run` returns `Ok`.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the messages in progress are stopped, and delivered again after their invisible time.
+    /// If the future is dropped, the running handlers are cancelled, and their messages are redelivered after the invisible time.
     ///
     /// # Examples
     ///
@@ -418,14 +406,13 @@ impl PopConsumer {
         run(self.source(), concurrency, process).await
     }
 
-    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at a time.
     ///
-    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
-    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
+    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the bad messages reach the dead-letter queue. The handler can also [report which messages failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
-    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    /// See [`run`](Self::run), also for cancel safety.
     #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
     pub async fn run_batches<F, E>(
         &self,
@@ -441,10 +428,11 @@ impl PopConsumer {
         run_batches(self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Requests and delivers no messages until [`resume_all`](Self::resume_all). If the pause lasts for a second, or a quarter of a short
-    /// invisible time, the buffered ones are returned to their brokers for other consumers. Messages that the application has can still be settled.
+    /// Stops requesting and delivering messages until [`resume_all`](Self::resume_all). Existing deliveries can still be acked or retried.
     ///
-    /// Single queues cannot be paused, since the broker chooses them.
+    /// If the pause lasts for 1 s, buffered messages are returned to their brokers, so that other consumers can receive them.
+    ///
+    /// Individual queues cannot be paused, because the broker chooses which queues to read.
     #[doc(alias("pause", "suspend"))]
     pub fn pause_all(&self) {
         let Poller { window, settings, .. } = &self.0.poller;
@@ -458,25 +446,20 @@ impl PopConsumer {
         self.0.poller.window.update(LeaseBuffer::resume);
     }
 
-    /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
-    /// Deliveries can still be acked.
+    /// Cancels all requests for messages, and returns buffered messages to the brokers. [`receive`](Self::receive) then returns [`ReceiveError::Closed`]. Existing deliveries can still be acked.
     pub fn close(&self) {
         self.0.close();
     }
 
-    /// Closes the consumer within `bound`, and returns what has become of its messages.
+    /// Shuts the consumer down gracefully within `bound`, and reports what happened to its messages.
     ///
-    /// It is meant for the end of a process. No more messages are requested. Those that [`run`](Self::run) processes are finished and
-    /// acked, and buffered messages are returned to their brokers, so that other consumers receive them at once. At the bound, `run` stops
-    /// what is still processed, and these messages are returned, too.
+    /// Call this before the process exits. The consumer stops requesting messages, lets the handlers of [`run`](Self::run) finish, and sends their acks. Buffered messages are returned to their brokers, so that other consumers receive them immediately. When `bound` expires, the remaining handlers are cancelled and their messages are returned too.
     ///
-    /// Responses on their way are awaited, for up to three quarters of `bound`, or 5 s at a silent broker.
-    /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`PopConsumerBuilder::poll_time`] is at most 1 s. Messages
-    /// that arrive for them later are returned as long as the client runs.
+    /// The shutdown waits for responses in flight for up to three quarters of `bound`, or for 5 s if a broker is unresponsive. Long polls that brokers are holding are abandoned after 0.5 s, or after up to 1.5 s if [`PopConsumerBuilder::poll_time`] is at most 1 s. Messages that arrive for an abandoned poll are returned as long as the client is running.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the consumer requests no more messages. It returns its buffered ones when it is closed or dropped.
+    /// If the future is dropped, the consumer still requests no more messages. It returns its buffered messages when it is closed or dropped.
     ///
     /// # Examples
     ///
@@ -500,7 +483,7 @@ impl PopConsumer {
 }
 
 impl PopShared {
-    /// Ends the requests in flight, and returns the buffered messages to their brokers.
+    /// Cancels the requests in flight, and returns the buffered messages to their brokers.
     fn close(&self) {
         self.poller.closing.cancel();
         self.stop.cancel();
@@ -513,9 +496,9 @@ impl PopShared {
             .for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
-    /// Waits for the responses that the brokers have sent so far. The response to a probe follows them on each connection.
+    /// Waits for the responses that the brokers have already sent, by sending a probe on each connection. Its response arrives after theirs.
     async fn responses_arrived(&self) {
-        // In tasks, so that the future of a shutdown stays `Sync`.
+        // The probes run in tasks, so that the shutdown future stays `Sync`.
         let mut probes = JoinSet::new();
         for broker in self.client.routes.brokers(&self.poller.settler.topic) {
             let bulk = self.client.bulk.clone();
@@ -601,7 +584,7 @@ impl fmt::Debug for PopConsumer {
     }
 }
 
-/// How long a shutdown waits for brokers to serve the requests that they have just got.
+/// How long a shutdown waits for brokers to serve requests that they have only just received.
 const RESPONSE_WAIT: Duration = Duration::from_millis(500);
-/// The longest poll time whose end a shutdown waits for.
+/// A shutdown waits for pending long polls only if the poll time is at most this long.
 const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);

@@ -1,4 +1,6 @@
-//! Acks that are ready together, sent in one request.
+//! Batches a POP consumer's acks, with one queue per broker.
+//!
+//! The settler calls [`AckQueues::ack`], and background acks use [`AckQueues::ack_then`]. Both enqueue the ack. A [`Flush`] task sends each request, so no ack depends on another caller's future being polled. The `Drop` of a flush starts the next flush.
 
 use std::{
     collections::BTreeMap,
@@ -41,10 +43,9 @@ use crate::{
     },
 };
 
-/// Sends the acks of a consumer. Those for one broker share a request if they are ready together.
+/// Sends a consumer's acks. Acks for the same broker share a request if they are ready at the same time.
 ///
-/// An ack is sent at once, unless a request with acks is in flight at its broker. Then it waits for the response to that request, up to
-/// [`MAX_FLUSH_WAIT`], and shares the next request with all others that wait. [`ENOUGH_ACKS`] wait for no response.
+/// An ack is sent immediately unless an ack request to its broker is in flight. In that case it waits up to [`MAX_FLUSH_WAIT`] for the response, and shares the next request with all other waiting acks. Once [`ENOUGH_ACKS`] are waiting, they are sent without further delay.
 #[derive(Debug)]
 pub(super) struct AckQueues {
     transport: Transport,
@@ -55,7 +56,7 @@ pub(super) struct AckQueues {
     pub(super) topic: Arc<str>,
     limit: TimeLimit,
     brokers: Mutex<BTreeMap<BrokerAddress, AckQueue>>,
-    /// The number of the next ack. A counter without other memory that depends on it, hence `Relaxed`.
+    /// The id of the next ack. `Relaxed`, because it guards no other memory.
     next_number: AtomicU64,
 }
 
@@ -63,14 +64,13 @@ pub(super) struct AckQueues {
 #[derive(Debug, Default)]
 struct AckQueue {
     waiting: Vec<WaitingAck>,
-    /// Whether a [leading](Role::Leading) flush exists. It takes the waiting acks, or starts the next one.
+    /// Whether a [leading](Role::Leading) flush exists. That flush either takes the waiting acks or starts the next flush.
     has_flush: bool,
     /// Whether a flush is about to take the waiting acks.
     is_flush_due: bool,
-    /// Whether the broker does not know requests with several acks. These are all before version 5.1.3, or 5.1.4 for ordered messages.
+    /// Whether the broker lacks batch acks, as do versions before 5.1.3, or before 5.1.4 for ordered messages.
     is_single_only: bool,
-    /// The timer of the last flush, which nobody waits for. A timer that is the earliest of its runtime wakes a thread with a system call.
-    /// While this one runs, those of the next acks and flushes are not the earliest.
+    /// The last flush's timer, kept only as an optimisation. Registering a runtime's earliest timer wakes a thread with a system call. While this timer is pending, the timers of later acks and flushes are not the earliest.
     last_timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -79,12 +79,12 @@ impl AckQueue {
         self.has_flush || !self.waiting.is_empty()
     }
 
-    /// The flush that the caller has to start for the waiting acks, if any. A queue that has become idle frees the room of a burst.
+    /// Returns the role of the flush that the caller must start, if any. An idle queue frees the memory left over from a burst.
     fn next_flush(&mut self) -> Option<Role> {
         self.flush_from(ENOUGH_ACKS)
     }
 
-    /// The same if `enough` acks are worth a request beside those in flight.
+    /// Like [`next_flush`](Self::next_flush), but `enough` waiting acks justify an extra request.
     fn flush_from(&mut self, enough: usize) -> Option<Role> {
         let role = match self.waiting.len() {
             0 if !self.has_flush => {
@@ -93,6 +93,7 @@ impl AckQueue {
             }
             1.. if !self.has_flush => Role::Leading,
             waiting if waiting >= enough && !self.is_flush_due => Role::Extra,
+            // An existing flush will take the waiting acks, or start a successor that does.
             _ => return None,
         };
         self.has_flush = true;
@@ -115,7 +116,7 @@ enum Waiter {
     Background(OnResult),
 }
 
-/// Gets the result of an ack that nobody awaits. It is dropped instead if the runtime ends.
+/// Receives the result of a background ack. If the runtime shuts down, it is dropped without being called.
 pub(super) type OnResult = Box<dyn FnOnce(AckResult) + Send>;
 
 impl Waiter {
@@ -138,11 +139,11 @@ impl fmt::Debug for Waiter {
     }
 }
 
-/// The end of the request with an ack.
+/// The result of a queued ack.
 #[derive(Clone, Debug)]
 pub(super) enum AckResult {
     Ended(Result<(), OperationError>),
-    /// The ack needs a request of its own. If it was part of one with others, this is the response to that.
+    /// The ack must be sent in its own request. Holds the error of the batch request, if the ack was part of one.
     Separate(Option<OperationError>),
 }
 
@@ -179,17 +180,17 @@ impl AckQueues {
         );
         let result = match until(deadline.at(), &mut result).await {
             Some(result) => result.ok(),
-            // The transport then reports at which stage the deadline has passed.
+            // The deadline passed in the queue. Submit the ack anyway, so that the transport creates the timeout error.
             None if self.withdraw(broker, number) => Some(AckResult::Separate(None)),
             None => {
-                // A request with a deadline ends now. One that waits for silence can take longer, and so can a runtime that does not run.
+                // The ack is in flight. A request with a fixed deadline times out now, but one that is limited by silence can take longer. The wait needs a limit, because the flush's runtime may not be running.
                 let wait = if self.limit == TimeLimit::Silence { MAX_SILENCE } else { MAX_FLUSH_WAIT };
                 timeout(wait, result).await.ok().and_then(Result::ok)
             }
         };
         match result {
             Some(result) => self.complete(broker, handle, deadline, result).await,
-            // The runtime of the request has ended, or does not run.
+            // The flush's runtime has shut down, or is not running.
             None => Err(OperationError::Silent { elapsed: began.elapsed() }),
         }
     }
@@ -205,7 +206,7 @@ impl AckQueues {
         self.enqueue(broker, WaitingAck { handle, deadline, waiter: Waiter::Background(on_result) });
     }
 
-    /// The outcome of an ack that has left the queue with `result`.
+    /// Completes an ack that has left the queue with `result`, sending it separately if necessary.
     pub(super) async fn complete(
         &self,
         broker: &BrokerAddress,
@@ -255,12 +256,12 @@ impl AckQueues {
         let has_number = |ack: &WaitingAck| matches!(ack.waiter, Waiter::Caller(its, _) if its == number);
         let Some(position) = queue.waiting.iter().position(has_number) else { return false };
         let _ack = queue.waiting.remove(position);
-        // The runtime of the flush may not run any more. Then the next ack starts another one.
+        // The flush's runtime may have stopped, so let the next ack start a new flush.
         queue.has_flush = false;
         true
     }
 
-    /// Sends each ack for `broker` alone from now on, also those that wait.
+    /// Disables batching for `broker`, including for the acks that are already waiting.
     pub(super) fn send_alone(&self, broker: &BrokerAddress) {
         let mut brokers = self.brokers();
         let queue = brokers.entry(broker.clone()).or_default();
@@ -300,7 +301,7 @@ impl AckQueues {
             () = all_dropped(&mut waiters) => return,
         };
         let result = match sent {
-            // One of the acks may be the cause, or the broker does not know such requests.
+            // A single ack may have caused the error, or the broker lacks batch acks. Resend each ack separately.
             Err(error @ OperationError::Answer { code, .. })
                 if handles.len() > 1 && retry_after(&error).is_none() =>
             {
@@ -364,14 +365,14 @@ struct Flush {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// Later acks wait for its drop, which starts the next flush.
+    /// Later acks wait until this flush is dropped, which starts the next flush.
     Leading,
-    /// It runs beside the leading one, because many acks wait, or an ordered queue waits for them.
+    /// Runs concurrently with the leading flush, because many acks are waiting or an ordered queue is stalled on them.
     Extra,
 }
 
 impl Flush {
-    /// Sends acks that wait. Leads until the response, but not longer than [`MAX_FLUSH_WAIT`].
+    /// Sends the waiting acks. A leading flush holds back later acks until its response, for at most [`MAX_FLUSH_WAIT`].
     async fn run(mut self) {
         // Callers whose acks have just succeeded are about to ack their next messages.
         yield_now().await;
@@ -387,11 +388,12 @@ impl Flush {
                 () = self.timer.insert(Box::pin(sleep(MAX_FLUSH_WAIT))) => {}
             }
         }
+        // Lets the next flush start while this request is still in flight.
         drop(self);
         exchange.await;
     }
 
-    /// Takes the acks of the next request, which ends at the first of their deadlines. The others are later by [`MAX_FLUSH_WAIT`] at most.
+    /// Takes the acks for the next request, and returns their earliest deadline. Acks whose deadline is more than [`MAX_FLUSH_WAIT`] later stay queued.
     fn take(&mut self) -> Option<(Vec<WaitingAck>, RequestDeadline)> {
         self.has_begun = true;
         let now = Instant::now();
@@ -419,7 +421,7 @@ impl Drop for Flush {
             drop(brokers);
             return self.queues.start_flush(&self.broker, next);
         }
-        // It was dropped with its runtime, and so would be the next one. Callers withdraw their acks at their deadlines.
+        // The flush never ran, so its runtime is shutting down, and a successor would be dropped too. Drop the background acks outside the lock. Callers withdraw their own acks at their deadlines.
         queue.is_flush_due = false;
         let is_background = |ack: &mut WaitingAck| matches!(ack.waiter, Waiter::Background(_));
         let abandoned = Vec::from_iter(queue.waiting.extract_if(.., is_background));
@@ -428,7 +430,7 @@ impl Drop for Flush {
     }
 }
 
-/// Waits until the futures of all acks were dropped. Never ends if one has none.
+/// Waits until all callers have dropped their ack futures. Never completes if there is a background ack.
 async fn all_dropped(waiters: &mut [Waiter]) {
     for waiter in waiters {
         match waiter {
@@ -438,9 +440,9 @@ async fn all_dropped(waiters: &mut [Waiter]) {
     }
 }
 
-/// How long the response to one request with acks delays the next request.
+/// The longest time for which an ack request in flight delays the next request.
 const MAX_FLUSH_WAIT: Duration = Duration::from_millis(20);
-/// So many acks are worth a request beside those in flight.
+/// The number of waiting acks that justifies an extra concurrent request.
 const ENOUGH_ACKS: usize = 64;
 /// The maximum number of acks in a request. A broker processes them one after another.
 const MAX_ACKS: usize = 256;

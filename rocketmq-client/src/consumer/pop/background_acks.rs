@@ -1,4 +1,6 @@
-//! The acks that nobody awaits. Each keeps its message until the broker has responded, so their size is limited.
+//! Backpressure for background acks. Each retains its message until the broker responds, so their number and size are limited.
+//!
+//! `delivery.rs` adds each ack, and the `Drop` of its `BackgroundAck` removes it. Receivers wait here for capacity, and a shutdown waits until no ack is left.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
@@ -6,9 +8,9 @@ use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 pub(super) struct BackgroundAcks {
-    /// The sum of their [weights](Self::weight).
+    /// The total [weight](Self::weight) of the unconfirmed acks.
     bytes: AtomicUsize,
-    /// Saves the notification while nobody waits. It is set before a condition is checked, and read after an ack has ended.
+    /// Lets `end` skip the notification while nobody waits. A waiter sets it before checking its condition, and `end` reads it after updating `bytes`.
     is_watched: AtomicBool,
     ended: Notify,
 }
@@ -35,7 +37,7 @@ impl BackgroundAcks {
         self.bytes.load(SeqCst) == 0
     }
 
-    /// Waits for a condition that the end of an ack makes true. Cancel safe.
+    /// Waits until `is_met`, which is checked again whenever an ack completes. Cancel safe.
     pub(super) async fn until(&self, is_met: impl Fn(&Self) -> bool) {
         while !is_met(self) {
             let ended = self.ended.notified();
@@ -46,6 +48,7 @@ impl BackgroundAcks {
         }
     }
 
+    /// Gives small messages a minimum weight, so that one counter enforces both limits.
     fn weight(len: usize) -> usize {
         len.max(MAX_BYTES / MAX_UNCONFIRMED)
     }

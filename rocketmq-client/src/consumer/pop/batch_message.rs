@@ -1,7 +1,6 @@
 //! A message of a batch that is stored as one record.
 //!
-//! A broker delivers a record again by copying it to a retry topic, where its store refuses a batch (`HookUtils.checkInnerBatch`). Nobody is
-//! told. So the consumer keeps each such message until it is acked, and sends a copy if it is not.
+//! A broker redelivers a record by copying it to a retry topic, but its store silently rejects a batch there (`HookUtils.checkInnerBatch`). The consumer therefore keeps each such message until it is acked, and otherwise sends a copy itself, at the latest on `Drop`.
 
 use std::fmt;
 
@@ -41,7 +40,7 @@ impl<O> BatchMessage<O> {
     }
 }
 
-/// Covers a delivery that is dropped, a handler that is dropped with its run, a message that expires in the buffer, and a copy that has failed.
+/// Sends the copy if a delivery is dropped, a handler is dropped with its run, a message expires in the buffer, or an earlier copy has failed.
 impl<O> Drop for BatchMessage<O> {
     fn drop(&mut self) {
         self.send_copy(None);

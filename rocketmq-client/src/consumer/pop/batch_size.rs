@@ -7,11 +7,9 @@ use rocketmq_transport::{CloseCause, FrameError, TransportError, TransportErrorK
 
 use crate::{consumer::flow::window::LONGEST_MESSAGE, message::stored::RecordSlices};
 
-/// The maximum number of messages in a request, by the length of earlier messages.
+/// Estimates how many messages to request, from the size of earlier messages.
 ///
-/// A broker adds messages of all queues to a response and does not limit its length. The connection for messages accepts a long response after a jump in
-/// size, unless the application has lowered `max_frame_bytes`. Then a response that is longer than a frame ends that connection, and so does the
-/// response to the same request later.
+/// A broker combines messages from all queues into one response, with no size limit. The bulk connection tolerates a large response after a jump in message size, unless the application has lowered `max_frame_bytes`. In that case an oversized response closes the connection, as would every retry of the same request.
 #[derive(Debug)]
 pub(super) struct BatchSize {
     /// `Relaxed`, because it is an estimate and guards nothing.
@@ -30,7 +28,7 @@ impl BatchSize {
         }
     }
 
-    /// The number for a response that should have no more than `bytes`. At least 1.
+    /// Returns how many messages to request for a response of at most `bytes`. At least 1.
     pub(super) fn messages(&self, bytes: usize) -> usize {
         self.messages.load(Relaxed).min(bytes / self.longest.load(Relaxed)).max(1)
     }
@@ -56,5 +54,5 @@ impl BatchSize {
     }
 }
 
-/// By default, brokers accept messages of up to 4 MiB, and a frame has up to 16 MiB.
+/// The size of the first request. By default, messages can be up to 4 MiB and frames up to 16 MiB, so three messages always fit.
 const FIRST: usize = 3;

@@ -1,4 +1,6 @@
-//! The messages that brokers have lent to a consumer, and that it has not handed out.
+//! The buffer of messages that brokers have leased to a consumer, and that are not delivered yet.
+//!
+//! Source tasks fill it and receivers drain it, both under the lock of the [`Window`]. It sends no requests: when a method rejects or evicts messages, the caller passes them to `Poller::release`.
 
 use std::{collections::VecDeque, mem};
 
@@ -18,9 +20,9 @@ use crate::{
 pub(super) struct Leased {
     pub(super) message: PackedMessage,
     pub(super) lease: Lease,
-    /// The next messages of its ordered queue. They only go to the same receiver.
+    /// The next messages of the same ordered queue, which must go to the same receiver.
     pub(super) following: Vec<Self>,
-    /// When the message arrived, if it was requested ahead.
+    /// When the message arrived, if it came from a pipelined request.
     pub(super) ahead_since: Option<Instant>,
 }
 
@@ -30,7 +32,7 @@ pub(super) struct LeaseBuffer {
     size: Size,
     pause: Option<Pause>,
     is_closed: bool,
-    /// When a receiver has last taken a message.
+    /// When a receiver last took a message.
     pub(super) taken_at: Option<Instant>,
 }
 
@@ -116,7 +118,7 @@ impl LeaseBuffer {
         if let Some(Pause::Short(began)) = self.pause { Some(began) } else { None }
     }
 
-    /// Returns the messages if the pause that `began` then still lasts. The buffer stores no more during that pause.
+    /// Removes all messages if the pause that started at `began` is still in effect. The buffer then rejects messages until it is resumed.
     pub(super) fn stop_keeping(&mut self, began: Instant) -> VecDeque<Leased> {
         if self.short_pause() != Some(began) {
             return VecDeque::new();
@@ -133,13 +135,13 @@ impl LeaseBuffer {
         self.pause = None;
     }
 
-    /// Returns the messages. The buffer stores no more afterwards.
+    /// Removes all messages, and rejects any later ones.
     pub(super) fn close(&mut self) -> VecDeque<Leased> {
         self.is_closed = true;
         self.take_all()
     }
 
-    /// Frees the room that earlier messages have needed, if none is left.
+    /// Frees the buffer's memory if it is empty.
     pub(super) fn shrink(&mut self) {
         if self.messages.is_empty() {
             self.messages.shrink_to_fit();
@@ -188,7 +190,7 @@ impl Window<LeaseBuffer> {
         }
     }
 
-    /// Takes the next message, or a failure. Returns the number of messages before it that had no time left, too.
+    /// Takes the next message or error. Also returns the number of expired messages that were skipped.
     fn try_next(&self, now: Instant) -> (Option<Result<Leased, ReceiveError>>, usize) {
         let mut expired = Vec::new();
         let next = self.take(now, |buffer, is_due| {

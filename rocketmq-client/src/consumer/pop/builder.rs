@@ -1,4 +1,4 @@
-//! The settings of a consumer.
+//! The builder of a POP consumer.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     protocol::consume::pop::StartPosition,
 };
 
-/// The settings of a [`PopConsumer`](crate::PopConsumer), returned by [`Client::pop_consumer`](crate::Client::pop_consumer).
+/// Configures a [`PopConsumer`](crate::PopConsumer). Returned by [`Client::pop_consumer`](crate::Client::pop_consumer).
 #[derive(Clone)]
 #[must_use]
 pub struct PopConsumerBuilder {
@@ -40,7 +40,7 @@ pub struct PopConsumerBuilder {
     pub(super) on_expired: Option<OnExpired>,
 }
 
-/// A function of the application for messages whose invisible time has ended too early.
+/// The application's callback for a message whose invisible time expires while its handler runs.
 pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
 impl PopConsumerBuilder {
@@ -69,67 +69,64 @@ impl PopConsumerBuilder {
 
     /// Sets where the group begins if it has not consumed the topic before. Default [`StartPosition::Latest`].
     ///
-    /// If another queue of the topic has an offset, or a broker cannot be asked, a queue begins at its first message in any case.
+    /// If another queue of the topic has a committed offset, or a broker cannot be queried, a queue without an offset always starts at its first message.
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self
     }
 
-    /// Receives the messages of each queue in their order. A message is delivered after the one before it in its queue was acked or became
-    /// a dead letter, so a message that is returned keeps its queue waiting. Different queues do not wait for each other. Needs brokers of
-    /// version 5.1.1 or later.
+    /// Delivers the messages of each queue in order. Default: unordered. Requires brokers of version 5.1.1 or later.
     ///
-    /// All consumers of a group must have this setting. Messages that belong together are sent to the same queue with
-    /// a [sharding key](crate::Message::with_sharding_key). Those of a batch that its topic stores as one record are delivered together.
+    /// A message is delivered only after its predecessor was acked or moved to the dead-letter queue, so a message that awaits a retry stalls its queue. Other queues are not affected.
     ///
-    /// A message that waits in the consumer is kept invisible, so its delivery has nearly the whole [invisible time](Self::invisible_time).
+    /// All consumers of a group must use this setting. Producers route related messages to the same queue with a [sharding key](crate::Message::with_sharding_key). If the topic stores a batch as one record, its messages are delivered together.
     ///
-    /// Each queue has a request of its own, for as many messages as the application takes of it in a second, and at most 32. They follow each
-    /// other without waiting for the broker to confirm their acks, so a crash can repeat several, in their order. If
-    /// [`max_buffered`](Self::max_buffered) is set, a request has no more than the queue's share of it.
+    /// The consumer extends the [invisible time](Self::invisible_time) of waiting messages, so nearly all of it remains when they are delivered.
+    ///
+    /// Each queue is polled separately, for as many messages as the application consumes from it in a second, up to 32. If [`max_buffered`](Self::max_buffered) is set, a request is also limited to the queue's share of that limit. The next message is delivered without waiting for the broker to confirm the previous ack, so after a crash several messages may be redelivered, in order.
     pub const fn ordered(mut self) -> Self {
         self.order = DeliveryOrder::PerQueue;
         self
     }
 
-    /// Sets how long a message is kept from other consumers after its delivery. If it is not acked by then, it is delivered again. Default
-    /// 60 s, at least 5 s, at most 3 days.
+    /// Sets how long the broker hides a delivered message from other consumers. A message that is not acked within this time is redelivered. Default 60 s, from 5 s to 3 days.
     ///
-    /// A buffered message is no longer handed out once less than a tenth of this time and less than 3 s are
-    /// left, because its ack could be late. In an ordered consumer, each delivery has about 85 % of this time
-    /// or more.
+    /// A buffered message is discarded and left for redelivery once its remaining time is below both 3 s and a tenth of this setting, because its ack could arrive too late. In an ordered consumer, at least about 85 % of the time remains at each delivery.
     pub const fn invisible_time(mut self, time: Duration) -> Self {
         self.invisible_time = time;
         self
     }
 
-    /// Waits for the topic if it does not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    /// Waits for the topic if it does not exist yet, and logs a warning once a minute. By default, `receive` fails if the topic is missing.
     ///
-    /// The topic is looked up every 3 s. A new group then begins at its first message, also with [`StartPosition::Latest`].
+    /// The topic is looked up every 3 s. Once it exists, a new group starts at its first message, even with [`StartPosition::Latest`].
     pub const fn wait_for_topic(mut self) -> Self {
         self.common.wait_for_topic = true;
         self
     }
 
-    /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
+    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.common.poll_time = time;
         self
     }
 
-    /// Sets the time limit of an ack, and of the other operations on a [`Delivery`](crate::Delivery). A dead letter has it at each broker.
+    /// Sets the timeout for acks and the other operations on a [`Delivery`](crate::Delivery). Must not be zero. For a dead letter, it applies separately to each broker that is tried.
     ///
-    /// By default they wait for a slow broker, and end when it has been silent for 5 s.
+    /// By default, these operations wait for a slow broker, and time out only when it has sent nothing for 5 s.
     pub const fn ack_timeout(mut self, timeout: Duration) -> Self {
         self.ack_limit = TimeLimit::Call(timeout);
         self
     }
 
-    /// Sets the [attempt](ReceivedMessage::attempt) from which a failure makes a message a dead letter. Default 16, at least 1.
+    /// Sets the last [attempt](ReceivedMessage::attempt): a message that fails on this attempt or a later one becomes a dead letter. Default 16, at least 1.
     ///
-    /// The consumer then copies it to the topic `%DLQ%<group>` and acks it. Failures are an error or a panic in
-    /// [`PopConsumer::run`](crate::PopConsumer::run), [`Delivery::retry_after`](crate::Delivery::retry_after), a delivery that is dropped without
-    /// an ack, and a message that [cannot be read](Self::on_unreadable). A dropped one is moved when this consumer receives it again.
+    /// The consumer then copies the message to the dead-letter queue `%DLQ%<group>` and acks it. These count as failures:
+    ///
+    /// - a handler error, panic or timeout in [`PopConsumer::run`](crate::PopConsumer::run);
+    /// - a call of [`Delivery::retry_after`](crate::Delivery::retry_after);
+    /// - a message that [cannot be decoded](Self::on_unreadable);
+    /// - a delivery that is dropped without an ack. Its message is moved when this consumer receives it again.
     ///
     /// Brokers also count deliveries that never reach the application, such as those in the buffer of a process that crashes. Such a
     /// message is still handed out, so its attempt can exceed this number.
@@ -139,8 +136,7 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets when [`PopConsumer::run`](crate::PopConsumer::run) has a message delivered again after a failure in its first attempt, its second one, and
-    /// so on. The last delay repeats. 1 to 1,024 delays of at most 3 days each.
+    /// Sets the delay before a message is redelivered after its first failed attempt in [`PopConsumer::run`](crate::PopConsumer::run), its second, and so on. The last delay applies to all later attempts. Accepts 1 to 1,024 delays of at most 3 days each.
     ///
     /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
     #[doc(alias = "backoff")]
@@ -149,31 +145,28 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets after which time [`PopConsumer::run`](crate::PopConsumer::run) stops a handler, and counts its message as failed. Default
-    /// [`Duration::MAX`], which means never.
+    /// Sets how long a handler may take before [`PopConsumer::run`](crate::PopConsumer::run) cancels it and counts its message as failed. Must not be zero. Default [`Duration::MAX`], which disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.common.process_timeout = timeout;
         self
     }
 
-    /// Sets how many messages are requested before the application receives them. Default 32, and more while a broker has a backlog and
-    /// the application keeps up: as many as it takes in four round trips, and at most 1,024 for each broker. If it then slows down, those
-    /// beyond 32 go back to their brokers within 5 s. A number that is set covers those too, and from 64 on allows several requests at once.
+    /// Sets how many messages are prefetched. Default 32, growing with the load. At least 1.
     ///
-    /// Messages wait in the buffer during their invisible time. So use few if the application takes long for each. With fewer than the
-    /// topic has brokers, or queues in an ordered consumer, each of those that was quiet can bring one further message.
+    /// While a broker has a backlog and the application keeps up, the default grows to the number of messages consumed in four round trips, up to 1,024 per broker. If the application then slows down, the messages beyond 32 are returned to their brokers within 5 s. An explicit limit never grows. It allows concurrent requests if it is at least 64.
+    ///
+    /// The invisible time runs while a message is buffered, so use a low limit if processing is slow. If the limit is below the number of brokers (or queues, in an ordered consumer), each previously idle broker or queue can exceed it by one message.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
-    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
-    /// longer than the last one, can exceed it.
+    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded by responses to long polls that the broker was holding, and by responses that are much larger than the previous one.
     ///
-    /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
+    /// Bodies and properties count at their stored size. A compressed body is decompressed only on delivery.
     ///
     /// A request is sized by the last response. If messages suddenly get much larger, one response can have
     /// up to 32 of them.
@@ -182,28 +175,26 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
-    /// [unreadable](Self::on_unreadable). Bodies that are not compressed are limited by the length of a frame only.
+    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that exceeds it is [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by the maximum frame size.
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.common.decode.max_body_bytes = bytes;
         self
     }
 
-    /// Sets how many messages this consumer delivers in a second. Default: no limit. At least 1.
+    /// Limits how many messages this consumer delivers per second. Default: no limit. At least 1.
     ///
-    /// [`set_max_rate`](crate::MessageConsumer::set_max_rate) has the rules, and changes the limit while the consumer runs.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.common.max_rate = Some(per_second);
         self
     }
 
-    /// Sets a function that is called for each delivery of a message that cannot be read. Default: none. The message is logged in any case.
+    /// Sets a callback for each delivery of a message that cannot be decoded. Default: none. Such messages are always logged.
     ///
-    /// The delivery counts as a failure. The next one follows after 1 s, and after [`max_attempts`](Self::max_attempts) the message is a dead
-    /// letter.
+    /// The delivery counts as a failure. The message is redelivered after 1 s, and moved to the dead-letter queue after [`max_attempts`](Self::max_attempts).
     ///
-    /// The function should not block. Its panic is caught.
+    /// The callback should not block. Panics are caught.
     ///
     /// A record whose header is corrupt is reported, but can be neither acked nor made a dead letter.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
@@ -211,12 +202,11 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets a function that [`PopConsumer::run`](crate::PopConsumer::run) calls with each message and the span in which it will be processed, for
-    /// example to continue the trace of the producer. Default: none. Java has `ConsumeMessageHook` for that. For OpenTelemetry, the feature
-    /// `opentelemetry` does it without a function.
+    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls with each message and the span in which it will be processed, like Java's `ConsumeMessageHook`. Default: none.
     ///
-    /// The span is of the crate `tracing`, and disabled if nobody listens to spans. The function should not block. If it panics, the message
-    /// counts as failed.
+    /// Use it, for example, to continue the producer's trace. For OpenTelemetry, the `opentelemetry` feature does that without a callback.
+    ///
+    /// The span is a `tracing` span, and is disabled if no subscriber is interested in it. The callback should not block. If it panics, the message counts as failed.
     ///
     /// # Examples
     ///
@@ -241,11 +231,9 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets a function that [`PopConsumer::run`](crate::PopConsumer::run) calls if the invisible time of a message ends while it is processed, because
-    /// its broker has not confirmed any extension in time. Default: none.
+    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls if a message's invisible time expires while its handler is running. That happens if the broker does not confirm an extension in time. Default: none.
     ///
-    /// The broker may then deliver the message to another consumer. So the function can stop the processing, if two at the same time would do
-    /// harm. It is called once for each delivery, and should not block. If it panics, the message counts as failed.
+    /// The broker may then deliver the message to another consumer. Use the callback to stop the handler if processing a message twice concurrently would do harm. It is called at most once per delivery, and should not block. If it panics, the message counts as failed.
     ///
     /// # Examples
     ///
@@ -254,7 +242,7 @@ impl PopConsumerBuilder {
     /// use rocketmq_client::{BuildError, Client, PopConsumer};
     /// use tokio_util::sync::CancellationToken;
     ///
-    /// /// The function that processes messages adds a token for each, and ends when it is cancelled.
+    /// /// The handler adds a token for each message, and returns when that token is cancelled.
     /// type InProgress = Arc<Mutex<HashMap<String, CancellationToken>>>;
     ///
     /// fn consumer(client: &Client, in_progress: InProgress) -> Result<PopConsumer, BuildError> {
@@ -290,6 +278,6 @@ impl fmt::Debug for PopConsumerBuilder {
     }
 }
 
-/// In seconds (`ConsumeMessagePopConcurrentlyService`).
+/// Java's default delays in seconds (`ConsumeMessagePopConcurrentlyService`).
 const RETRY_DELAYS: [u64; 16] =
     [10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];

@@ -1,7 +1,6 @@
 //! Which messages become dead letters.
 //!
-//! Brokers count deliveries, also those that have ended in a buffer. So the count alone makes no dead letter: the application must have
-//! failed the message in this consumer.
+//! Brokers count every delivery, even one that never got past a consumer's buffer. A high count is therefore not enough: the message must also have failed in this consumer's application.
 //!
 //! The consumer moves the message itself, because brokers make no dead letters for POP.
 
@@ -23,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct DeadLetter {
     pub(super) message: ReceivedMessage,
-    /// For the log. The dead letter does not have it.
+    /// Only logged, and not stored with the dead letter.
     pub(super) reason: String,
 }
 
@@ -44,7 +43,7 @@ impl AttemptLimit {
         Self { policy, max, hasher: RandomState::new(), exhausted: Mutex::default() }
     }
 
-    /// Where `message` goes after a failure for which the application has asked for `action`.
+    /// Decides between a retry and the dead-letter queue for a `message` that failed with `action`.
     pub(super) fn destination(&self, message: &ReceivedMessage, action: FailureAction) -> Destination {
         self.policy.destination(action, message.attempt(), self.max)
     }
@@ -79,7 +78,7 @@ impl AttemptLimit {
         self.exhausted.lock().contains(&hash)
     }
 
-    /// Each delivery has other offsets, and not every message has a unique key.
+    /// Identifies a message across deliveries. Offsets change with each delivery, and not every message has a unique key.
     fn hash(&self, message: &ReceivedMessage) -> u64 {
         self.hasher.hash_one((message.property(UNIQ_KEY), message.born_at(), message.body()))
     }

@@ -1,4 +1,6 @@
-//! A message that was handed out.
+//! [`Delivery`], a message that a POP consumer has handed to the application, and its background ack.
+//!
+//! The requests are sent by the [`Settler`]. Dropping an unsettled delivery records a failure, and dropping a [`BackgroundAck`] counts its outcome and frees its capacity.
 
 use std::{
     fmt,
@@ -35,10 +37,11 @@ use crate::{
     observe::{ConsumerOperation, DetachedOperation},
 };
 
-/// A message that [`PopConsumer::receive`](crate::PopConsumer::receive) has returned.
+/// A message returned by [`PopConsumer::receive`](crate::PopConsumer::receive).
 ///
-/// The broker delivers it again, to any consumer of the group, unless it is acked before its invisible time ends. Dropping a delivery sends
-/// no request. It counts as a failure, see [`PopConsumerBuilder::max_attempts`](crate::PopConsumerBuilder::max_attempts).
+/// Unless the message is [acked](Self::ack) before its invisible time expires, the broker redelivers it to any consumer of the group.
+///
+/// Dropping a delivery counts as a failure (see [`PopConsumerBuilder::max_attempts`](crate::PopConsumerBuilder::max_attempts)). It sends no request, unless the message is from a batch stored as one record.
 #[must_use = "a message that is not acked is delivered again"]
 pub struct Delivery {
     message: ReceivedMessage,
@@ -79,33 +82,27 @@ impl Delivery {
         &self.message
     }
 
-    /// The rest of the invisible time. Zero if it has ended; `None` if it does not end.
+    /// Returns the remaining invisible time: zero if it has expired, or `None` if it never expires.
     #[must_use]
     pub fn invisible_for(&self) -> Option<Duration> {
         self.lease.record.valid_until().map(|until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// Confirms that the message was processed, so that it is not delivered again.
+    /// Acknowledges the message, so that it is not redelivered.
     ///
-    /// Messages that their producer has sent as a batch may be stored as one record. They are confirmed with the last of them, so the acks of the
-    /// others return at once. Brokers cannot deliver such a record again, so the consumer sends a copy of each message that it returns or drops.
-    /// Those that it holds when its process is killed do not come again. An ordered consumer gets the whole record again instead.
+    /// Messages that were sent as a batch may be stored as one record. That record is acked together with its last message, so the earlier acks return immediately. Brokers cannot redeliver such a record, so the consumer sends a copy of each message that is retried, released or dropped. If the process is killed, the messages that it holds from such a record are not redelivered. An ordered consumer is not affected: it receives the whole record again.
     ///
-    /// Acks that are ready together share a request if the broker is of version 5.1.3 or later. An ack waits for the response to the request
-    /// before it, but not longer than 20 ms, or until 64 acks wait. The request is repeated within the consumer's `ack_timeout`.
+    /// With brokers of version 5.1.3 or later, concurrent acks are batched. An ack waits for the response to the previous ack request, but for at most 20 ms, or until 64 acks are waiting. A failed request is retried within the consumer's `ack_timeout`.
     ///
-    /// A success does not prove that the message will not be delivered again. A broker also accepts an ack after the invisible time, but may have
-    /// delivered the message again by then. From a request with several acks, it skips those with an illegal queue or offset, and reports
-    /// success.
+    /// Success does not guarantee that the message will not be redelivered. A broker also accepts an ack after the invisible time, when it may already have redelivered the message. In a batch, it skips acks with an invalid queue or offset, and still reports success.
     ///
     /// # Errors
     ///
-    /// The broker has not confirmed the ack. [`SettleError::certainty`] says whether it may have accepted it.
+    /// Fails if the broker does not confirm the ack. [`SettleError::certainty`] tells whether the ack may have been accepted anyway.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the ack is not sent if it still waits for its request. Otherwise the broker may have accepted it. It can be
-    /// repeated.
+    /// If the future is dropped while the ack is still queued, the ack is not sent. After that point, the broker may have accepted it. Calling `ack` again is safe.
     pub async fn ack(&self) -> Result<(), SettleError> {
         self.settler.deliveries.outcomes.add_success();
         self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
@@ -113,12 +110,11 @@ impl Delivery {
 
     /// Acks the message without waiting for the broker, so that a loop does not take a round trip for each message.
     ///
-    /// The ack is sent and repeated as that of [`ack`](Self::ack), and beyond its timeout while the message is invisible and the consumer is
-    /// open. If it fails, a warning has the id of the message, which may be delivered
-    /// again. [`PopConsumer::shutdown`](crate::PopConsumer::shutdown) waits for these acks, and counts those that were
-    /// [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them, too.
+    /// The ack is sent and retried as by [`ack`](Self::ack). Retries continue beyond the timeout while the message is invisible and the consumer is open. If the ack finally fails, a warning with the message id is logged, and the message may be redelivered.
     ///
-    /// While 4,096 of them, or those of 16 MiB of bodies, are unconfirmed, the consumer hands out no further message.
+    /// [`PopConsumer::shutdown`](crate::PopConsumer::shutdown) waits for background acks, and counts any that were [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them too.
+    ///
+    /// The consumer stops delivering while 4,096 background acks are unconfirmed, or their message bodies total 16 MiB.
     #[doc(alias("ack_async", "no_wait", "fire-and-forget"))]
     pub fn ack_in_background(self) {
         self.settler.deliveries.counters.begin_background_ack();
@@ -137,6 +133,7 @@ impl Delivery {
         self.settler.state.background_acks.begin(self.body().len());
         let ordered = record.is_ordered().then(|| self.lease.clone());
         let ack = BackgroundAck { delivery: self, handler, observed: Some(observed), deadline };
+        // A message of a batch record cannot be acked alone, so a task passes it to the settler.
         let Some(handle) = handle else { return ack.continue_after(None) };
         acks.ack_then(record.broker(), handle, deadline, Box::new(|result| ack.continue_after(Some(result))));
         if let Some(lease) = ordered {
@@ -145,9 +142,9 @@ impl Delivery {
         }
     }
 
-    /// Returns the message to the broker, which delivers it again after `delay`, or after 3 days if that is longer.
+    /// Returns the message to the broker for redelivery after `delay`, which is capped at 3 days.
     ///
-    /// This is a failure: in the [last attempt](crate::PopConsumerBuilder::max_attempts) the message is moved to the dead letters instead.
+    /// This counts as a failure: on the [last attempt](crate::PopConsumerBuilder::max_attempts), the message is moved to the dead-letter queue instead.
     ///
     /// # Errors
     ///
@@ -161,15 +158,15 @@ impl Delivery {
         self.fail(FailureAction::RetryAfter(delay), "the application has asked for another attempt").await
     }
 
-    /// Copies the message to the topic `%DLQ%<group>` and acks it, whatever its attempt. `reason` is for the log; the copy does not have it.
+    /// Copies the message to the dead-letter queue `%DLQ%<group>` and acks it, regardless of its attempt. `reason` is logged, but not stored with the copy.
     ///
-    /// After its invisible time a message is delivered again all the same, and one in its last attempt is moved only then. In an ordered
-    /// consumer, a message of a batch that is stored as one record is moved when all are settled, unless one of them was returned.
+    /// If the invisible time has already expired, the message is redelivered anyway. If this was also its last attempt, it is moved only at that redelivery.
+    ///
+    /// In an ordered consumer, a message from a batch stored as one record is moved once all the record's messages have an outcome, unless one of them was retried or released.
     ///
     /// # Errors
     ///
-    /// No broker has confirmed the copy within the `ack_timeout`, or the ack has failed. The message may then be delivered again after its invisible time.
-    /// [`SettleError::certainty`] says whether the broker may have the copy.
+    /// Fails if no broker confirms the copy within the `ack_timeout`, or if the ack fails. The message may then be redelivered after its invisible time. [`SettleError::certainty`] tells whether the copy may have been stored.
     ///
     /// # Cancel safety
     ///
@@ -179,10 +176,9 @@ impl Delivery {
         self.fail(FailureAction::DeadLetter, &reason).await
     }
 
-    /// Returns a message that was not processed, so that a consumer of the group receives it at once.
+    /// Returns an unprocessed message to the broker, for immediate redelivery to any consumer of the group.
     ///
-    /// This is no failure, and never makes a dead letter. At a broker of version 5.5 the next delivery has the same
-    /// [`attempt`](ReceivedMessage::attempt), unless it is ordered.
+    /// This does not count as a failure, and never creates a dead letter. With a broker of version 5.5, the redelivery has the same [`attempt`](ReceivedMessage::attempt) number, unless the consumer is ordered.
     ///
     /// # Errors
     ///
@@ -228,7 +224,7 @@ impl Delivery {
         self.settler.log.warn("the outcome of a message was not confirmed", Some(self), &error.to_string());
     }
 
-    /// Extends the invisible time: it ends after `duration` from now on, at most 3 days.
+    /// Sets the invisible time to expire `duration` from now, capped at 3 days.
     ///
     /// # Errors
     ///
@@ -236,7 +232,7 @@ impl Delivery {
     ///
     /// # Cancel safety
     ///
-    /// Not cancel safe: the broker may have replaced the handle of the message, so that it cannot be acked any more and is delivered again.
+    /// Not cancel safe. The broker may already have replaced the message's receipt handle, in which case the message can no longer be acked and is redelivered.
     pub async fn extend(&mut self, duration: Duration) -> Result<(), SettleError> {
         self.keep(duration).await
     }
@@ -301,7 +297,7 @@ impl BackgroundAck {
 impl Drop for BackgroundAck {
     fn drop(&mut self) {
         if self.observed.is_some() {
-            // It has no result, so its task was dropped.
+            // `end` was never called, so the ack was dropped with its task.
             self.delivery.settler.deliveries.lost_acks.write(&self.delivery.settler.group);
         }
         // The outcome is counted first, because a task that waits for the acks reads the counters as soon as it wakes.

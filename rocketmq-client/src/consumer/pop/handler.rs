@@ -1,4 +1,4 @@
-//! What a consumer does for the messages of its handlers: it extends their invisible time, and settles them.
+//! The POP [`Supervisor`]. The worker tasks of `run` call it to extend a message's invisible time while its handler runs, and then to ack, retry or dead-letter the message.
 
 use std::{pin::pin, time::Duration};
 
@@ -24,7 +24,7 @@ pub(super) struct Handlers {
     context: HandlerContext,
     on_expired: Option<OnExpired>,
     order: DeliveryOrder,
-    /// Cancelled at the bound of a shutdown, which stops all handlers.
+    /// Cancelled when a shutdown runs out of time, which cancels all handlers.
     stop: CancellationToken,
 }
 
@@ -72,9 +72,7 @@ impl Supervisor for Handlers {
         !self.stop.is_cancelled()
     }
 
-    /// The invisible time is extended each time that half of what is left has passed. So a message that has
-    /// waited in the buffer is extended in time, and an extension that fails is repeated. An extension is
-    /// completed before the ack, because it replaces the receipt handle.
+    /// Extends the invisible time whenever half of the remaining time has passed. This is early enough for a message that has waited in the buffer, and leaves time to retry a failed extension. An extension in flight must complete before the ack, because it replaces the receipt handle.
     async fn supervise<T: Send>(
         &self,
         deliveries: &[Delivery],
@@ -107,8 +105,10 @@ impl Supervisor for Handlers {
     async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
         let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
         if result.is_ok() && delivery.lease().is_independent() {
+            // The common case: ack in the background, which frees the worker immediately.
             return delivery.ack_for(Some(in_progress.acking()));
         }
+        // Dropping `in_progress` counts this outcome, unless `settle` gets a confirmation first.
         in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
         tokio::select! {
             biased;
@@ -193,7 +193,7 @@ impl Handlers {
     }
 }
 
-/// The rest of the invisible time. `None` if it has ended, or does not end.
+/// The remaining invisible time. `None` if it has expired, or never expires.
 fn time_left(delivery: &Delivery) -> Option<Duration> {
     delivery.invisible_for().filter(|left| !left.is_zero())
 }

@@ -1,4 +1,6 @@
-//! The time for which a broker keeps messages from other consumers.
+//! Leases: the receipt handle, invisible time and outcome of each record in a POP response.
+//!
+//! The poller creates one [`ResponseLease`] per response. Deliveries *settle* their messages by recording an [`Outcome`] here, `settle.rs` sends that outcome to the broker, and an ordered queue's task waits here for it. This module only holds the shared state.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -33,7 +35,7 @@ pub(super) struct ResponseLease {
     broker: BrokerAddress,
     /// Whether the broker delivers nothing more of the queue until these records are settled.
     is_ordered: bool,
-    /// The last part of the invisible time, which is left for a request to reach the broker.
+    /// The final part of the invisible time, which is reserved for a request to reach the broker.
     margin: Duration,
     records: Mutex<Vec<LeaseState>>,
     /// Held while the invisible time of a record with several messages is changed, because that replaces their handle. Also held
@@ -45,8 +47,7 @@ pub(super) struct ResponseLease {
 
 /// A record that its broker keeps from other consumers. Cheap to clone.
 ///
-/// A record has one message, or several that were sent as a batch. Brokers know the record only. So its messages are settled together, with the last
-/// one, and share their invisible time.
+/// A record contains one message, or several that were sent as a batch. Brokers track only the record, so its messages share one invisible time, and their outcome is sent once the last of them is settled.
 #[derive(Clone, Debug)]
 pub(super) struct LeasedRecord {
     response: Arc<ResponseLease>,
@@ -63,11 +64,11 @@ struct LeaseState {
     /// The queue offsets of the messages of a batch that are not settled. Empty for a single message.
     unsettled: BTreeSet<i64>,
     is_batch: bool,
-    /// The outcome over the messages that are settled.
+    /// The combined outcome of the messages settled so far.
     outcome: Outcome,
     /// Whether all its messages are settled. The broker may not know that yet.
     is_settled: bool,
-    /// Whether the record counts as a buffered one whose return is not confirmed.
+    /// Whether the record is being returned from the buffer, and the broker has not confirmed that yet.
     is_returning: bool,
     is_acked: bool,
     /// For each processed message of a batch, the counters that wait for the ack of the record.
@@ -100,7 +101,7 @@ impl Outcome {
         Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
     }
 
-    /// Combines the outcomes of two messages of one record. The record is no dead letter while one message is to be delivered again.
+    /// Combines the outcomes of two messages of one record. `Retry` takes precedence over `Release`, then `DeadLetter`, then `Ack`, so a record is not dead-lettered while any of its messages needs a redelivery.
     fn and(&self, other: Self) -> Self {
         match (self, other) {
             (Self::Retry(one), Self::Retry(other)) => Self::Retry(other.max(*one)),
@@ -181,13 +182,13 @@ impl LeasedRecord {
             return Some(self.response.extension.lock().await);
         }
         if self.is_ordered() {
-            // A renewal from its time in the buffer may be in flight. No further one begins.
+            // Wait for a renewal that started while the record was buffered. No new renewal can start, so the lock need not be kept.
             drop(self.lock_renewal().await);
         }
         None
     }
 
-    /// Holds back other changes for the records of an ordered response, while those that wait are renewed.
+    /// Blocks other changes to an ordered response's records while its waiting records are renewed.
     pub(super) async fn lock_renewal(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.response.extension.lock().await
     }
@@ -197,7 +198,7 @@ impl LeasedRecord {
         self.state(|state| state.valid_until)
     }
 
-    /// Whether the broker keeps the record from others at `now`.
+    /// Whether the record is still invisible to other consumers at `now`.
     pub(super) fn is_valid(&self, now: Instant) -> bool {
         self.valid_until().is_none_or(|until| now < until)
     }
@@ -238,7 +239,7 @@ impl LeasedRecord {
         );
     }
 
-    /// Counts the record as a buffered one that is returned, once for all its messages.
+    /// Counts the return of a buffered record, once for all its messages.
     pub(super) fn begin_return(&self, counters: &Counters) {
         if !self.state(|state| mem::replace(&mut state.is_returning, true)) {
             counters.begin_return();
@@ -270,14 +271,14 @@ impl LeasedRecord {
         self.until(|_| None::<()>).await;
     }
 
-    /// Waits for the outcome of an ordered record. Returns whether the next one may follow it: it was processed, or is a dead letter.
+    /// Waits for an ordered record's outcome. Returns true if it was acked or dead-lettered, so that the next record may be delivered.
     pub(super) async fn is_passed(&self) -> bool {
         let outcome = |state: &mut LeaseState| match state.outcome {
             _ if state.is_acked => Some(true),
             _ if !state.is_settled => None,
             Outcome::Ack => Some(true),
             Outcome::Release | Outcome::Retry(_) => Some(false),
-            // Its copy may still fail.
+            // The copy to the dead-letter queue may still fail.
             Outcome::DeadLetter(_) => None,
         };
         self.until(outcome).await.unwrap_or(false)
@@ -304,7 +305,7 @@ impl LeasedRecord {
         access(&mut self.response.records()[self.index])
     }
 
-    /// Changes what an ordered queue may wait for.
+    /// Updates the state, and wakes the ordered queue's task, which may be waiting for it.
     fn change<T>(&self, change: impl FnOnce(&mut LeaseState) -> T) -> T {
         let output = self.state(change);
         if self.response.is_ordered {
@@ -315,7 +316,7 @@ impl LeasedRecord {
 }
 
 impl Lease {
-    /// Whether its record has no other message. Its ack then needs nothing but its handle.
+    /// Whether the message is the only one in its record, so that its receipt handle is enough to ack it.
     pub(super) fn is_independent(&self) -> bool {
         self.in_batch.is_none() && !self.record.state(|state| state.is_batch)
     }

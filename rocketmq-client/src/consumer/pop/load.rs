@@ -1,4 +1,4 @@
-//! What a consumer tells the [sampler of its load](load).
+//! Supplies a POP consumer's state to the [load sampler](load).
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     runtime::sync::Mutex,
 };
 
-/// Keeps the load of the consumer up to date. Never ends.
+/// Keeps the consumer's load up to date. Never returns.
 pub(super) async fn run(poller: Poller, offsets: Offsets) {
     let lag = Mutex::new(None);
     let observe = || {
@@ -40,7 +40,7 @@ pub(super) async fn run(poller: Poller, offsets: Offsets) {
     let measure = async {
         loop {
             sleep(LAG_INTERVAL).await;
-            // It takes two requests for each queue, which a healthy consumer is spared.
+            // Measuring costs two requests per queue, so a healthy consumer skips it.
             let is_limited = poller.monitor.load().lock().bottleneck != Bottleneck::Nothing;
             let measured = if is_limited { lag_of_group(&poller, &offsets).await } else { None };
             *lag.lock() = measured;
@@ -67,13 +67,13 @@ fn add_source(observation: &mut Observation, topic: &Arc<str>, source: &Source, 
     }
     let lag = (waiting + rest) as u64;
     if lag > 0 || first_unfinished.is_some() {
-        // Between two responses the queue waits for the broker. That is a cost of its order, too, which allows only one request.
+        // Waiting for the broker between responses also counts as a cost of ordering, which allows only one request at a time.
         let wait = (lag > 0).then_some((Bottleneck::QueueOrder, first_unfinished));
         observation.queues.push(QueueObservation { name, lag, first_unfinished, overtaken: 0, wait });
     }
 }
 
-/// The messages that the offsets of the group have not passed. `None` if a broker does not tell.
+/// Returns the group's total lag, or `None` if any broker fails to report its offsets.
 async fn lag_of_group(poller: &Poller, offsets: &Offsets) -> Option<u64> {
     let queues = offsets.queues(&poller.settler.topic).await.ok()?;
     let (committed, ends) =
@@ -88,5 +88,5 @@ async fn lag_of_group(poller: &Poller, offsets: &Offsets) -> Option<u64> {
 
 /// How often a consumer with a bottleneck measures its group's lag.
 const LAG_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the number of messages that a broker had left counts.
+/// How long the backlog size reported in a response is trusted.
 const REST_LIFE: Duration = Duration::from_secs(5);

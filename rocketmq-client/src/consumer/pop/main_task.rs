@@ -1,4 +1,4 @@
-//! Receiving messages from all brokers of a topic.
+//! A POP consumer's main task, started by the first receive. It watches the route, and keeps one task running per [`Source`]: a broker, or a queue if messages are ordered.
 
 use std::{collections::HashSet, slice, sync::Arc};
 
@@ -22,7 +22,7 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Receives messages from all brokers of the topic until `stop`, and runs `beside` until the consumer closes.
+/// Receives from all the topic's brokers until `stop` is cancelled. Also drives the future `beside` until the consumer closes.
 pub(super) async fn receive_from_all(
     poller: Poller,
     starts: Arc<BrokerStarts>,
@@ -45,9 +45,11 @@ pub(super) async fn receive_from_all(
                 poller.release_surplus(),
             ))
             .await;
+        // The consumer is closing. Let requests in flight complete, so that their messages can be returned.
         while sources.join_next().await.is_some() {}
     };
     stop.run_until_cancelled(receive).await;
+    // Aborts the source tasks that are still running.
     drop(sources);
     poller.release(poller.window.update(LeaseBuffer::close));
 }
@@ -56,12 +58,12 @@ pub(super) async fn receive_from_all(
 pub(super) async fn follow_resets(subscription: Arc<Subscription>, offsets: Offsets) {
     loop {
         let reset = offsets.after_resets(&subscription.group, subscription.next_reset().await).await;
-        // A failure is logged.
+        // `commit` logs its own failures.
         drop(offsets.commit(&subscription.group, reset).await);
     }
 }
 
-/// Starts a task for each source that is in the route and has none. A task returns its source.
+/// Spawns a task for each source in the route that has none. Each task returns its source when it exits.
 async fn add_sources(
     poller: &Poller,
     starts: &Arc<BrokerStarts>,
@@ -81,7 +83,7 @@ async fn add_sources(
         };
         let new: Vec<_> =
             Source::all(&route, order).filter(|source| running.insert(source.clone())).collect();
-        // A broker that was closed for reading is still asked, and needs room for that.
+        // A broker that was closed for reading is still polled, and needs buffer capacity for that.
         let is_listed = |source: &&Source| route.lists(&source.broker);
         poller.window.set_requesters(running.iter().filter(is_listed).count());
         for source in new {

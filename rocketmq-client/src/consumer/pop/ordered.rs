@@ -1,11 +1,10 @@
-//! The way of an ordered queue's messages from one response to the receivers.
+//! Feeds an ordered queue's messages to the receivers, one response at a time.
 //!
-//! A broker delivers nothing more of the queue until each message of its last response is acked or visible again, and then continues at the
-//! first one without an ack. So the messages of a response can follow each other without waiting for their acks to be confirmed: after a lost
-//! ack or a crash, they come again in their order.
+//! The queue's task (`source_task.rs`) owns an [`OrderedQueue`]. It *offers* the next message or batch by putting it into the shared buffer, and waits for the outcome before offering more.
 //!
-//! The broker counts an attempt for each message that two responses in a row have. A request with the *attempt id* of the last response is
-//! an exception: it is served at once, replaces that response, and counts nothing (`ConsumerOrderInfoManager`).
+//! A broker delivers nothing more from the queue until every message of its last response is acked or visible again, and then continues at the first unacked message. The messages of one response therefore need not wait for each other's ack confirmations: after a lost ack or a crash, they are redelivered in order.
+//!
+//! The broker counts an attempt for each message that appears in two consecutive responses. The exception is a request with the last response's *attempt id*: it is served immediately, replaces that response, and counts no attempt (`ConsumerOrderInfoManager`).
 
 use std::{collections::VecDeque, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -28,24 +27,24 @@ use crate::{
     runtime::{futures::boxed, sync::Mutex, system::random_id},
 };
 
-/// The last response for an ordered queue. Its drop returns the messages that still wait.
+/// The latest response for an ordered queue. Dropping it returns the waiting messages to the broker.
 pub(super) struct OrderedQueue<'a> {
     poller: &'a Poller,
     progress: &'a Mutex<SourceProgress>,
     /// The records that the broker waits for.
     unsettled: Vec<LeasedRecord>,
-    /// Those of them that are in the buffer, or with a receiver.
+    /// The records that are in the buffer or held by a receiver.
     offered: Vec<LeasedRecord>,
     /// The number of messages that were offered together.
     offered_messages: usize,
-    /// The messages behind those.
+    /// The messages that have not been offered yet.
     waiting: VecDeque<Leased>,
     arrived: Instant,
     /// How many messages the application is expected to take in [`PREFETCH_TIME`].
     pace: usize,
     /// The attempt id of the last response with messages.
     last_id: String,
-    /// That of the next request. It stays after a failure, so that the messages of a lost response come at once.
+    /// The attempt id of the next request. It is kept after a failure, so that the messages of a lost response are redelivered immediately.
     next_id: String,
 }
 
@@ -74,7 +73,7 @@ impl<'a> OrderedQueue<'a> {
         !self.unsettled.is_empty()
     }
 
-    /// For how many messages the next request should reserve room.
+    /// The number of messages for which the next request should reserve buffer capacity.
     pub(super) fn demand(&self) -> usize {
         match self.poller.settings.common.prefetch {
             Prefetch::Fixed => self.paced_messages(),
@@ -82,7 +81,7 @@ impl<'a> OrderedQueue<'a> {
         }
     }
 
-    /// For how many messages it may ask whatever room it has. They wait here, and the queue's share of the bytes limits them.
+    /// The number of messages that may be requested regardless of the reserved capacity. They wait outside the buffer, limited only by the queue's share of the byte limit.
     pub(super) fn prefetch(&self) -> usize {
         match self.poller.settings.common.prefetch {
             Prefetch::Fixed => 0,
@@ -90,8 +89,7 @@ impl<'a> OrderedQueue<'a> {
         }
     }
 
-    /// The pace in whole batches, since the rest would make a short one. It is at least one batch: a
-    /// handler takes about as long for a short batch, so a lower pace would never recover.
+    /// The pace, rounded down to whole batches to avoid a short batch. It is at least one batch: a handler takes about as long for a short batch, so a lower pace would never recover.
     fn paced_messages(&self) -> usize {
         let batch = self.receiver_messages();
         (self.pace - self.pace % batch).max(batch)
@@ -101,7 +99,7 @@ impl<'a> OrderedQueue<'a> {
         self.poller.settings.ordered_messages.load(Relaxed).clamp(1, MAX_BATCH)
     }
 
-    /// Whether the broker has counted an attempt for messages that no receiver gets yet. They were behind a failure at another consumer.
+    /// Whether the broker has counted an attempt for messages that cannot be offered yet. That happens if they were behind a failed message at another consumer.
     pub(super) fn spends_attempts(&self, popped: &Popped) -> bool {
         popped
             .messages
@@ -123,7 +121,7 @@ impl<'a> OrderedQueue<'a> {
             if shorter.bytes > 0 {
                 return Ok(shorter);
             }
-            // A broker skips a queue while it looks at it for another request.
+            // A broker skips a queue while it reads that queue for another request.
             sleep(MIN_PAUSE).await;
         }
         Ok(popped)
@@ -139,7 +137,7 @@ impl<'a> OrderedQueue<'a> {
         self.unsettled = messages.iter().map(|leased| leased.lease.record.clone()).collect();
         self.waiting = messages.into();
         self.arrived = Instant::now();
-        // A response that was long on its way is renewed first.
+        // A response that was slow to arrive is not offered until `pass_next` has renewed it.
         if self.is_next_fresh() {
             self.offer();
         }
@@ -169,7 +167,7 @@ impl<'a> OrderedQueue<'a> {
 
     /// Hands out the rest of the response, and waits until the next request may be made.
     ///
-    /// While a failed message waits at the broker, that is now and then: a reset of the offsets only applies at a request.
+    /// While a failed message awaits its retry at the broker, this returns every [`RECHECK`], because an offset reset takes effect only on a request.
     pub(super) async fn until_next_request(&mut self) {
         self.offer_in_turn().await;
         let is_with_broker = |record: &LeasedRecord| {
@@ -194,10 +192,12 @@ impl<'a> OrderedQueue<'a> {
     async fn offer_in_turn(&mut self) {
         while !self.offered.is_empty() || !self.waiting.is_empty() {
             if let Err(stop) = self.pass_next().await {
+                // Later messages must not overtake the one that stopped, so return them all to the broker.
                 self.pace = 1;
                 self.offered.clear();
                 self.poller.release(mem::take(&mut self.waiting));
                 if stop == Stop::Unseen {
+                    // Reusing the attempt id keeps the broker from counting an attempt.
                     self.next_id = mem::take(&mut self.last_id);
                     // Other consumers get their chance first.
                     sleep(RECHECK).await;
@@ -206,13 +206,13 @@ impl<'a> OrderedQueue<'a> {
                 let pace =
                     self.unsettled.len() as f64 * PREFETCH_TIME.div_duration_f64(self.arrived.elapsed());
                 self.pace = (pace.ceil() as usize).clamp(1, MAX_BATCH);
-                // The queue stands still until the broker has these acks.
+                // The queue stalls until the broker receives these acks.
                 self.poller.settler.acks.flush_now(self.unsettled[0].broker());
             }
         }
     }
 
-    /// Offers the next records unless some are offered, and waits until others may follow them.
+    /// Offers the next records if none are on offer, and waits until the offered records are acked or dead-lettered.
     async fn pass_next(&mut self) -> Result<(), Stop> {
         if self.offered.is_empty() {
             if !self.is_next_fresh() {
@@ -276,7 +276,7 @@ impl<'a> OrderedQueue<'a> {
 enum Stop {
     /// A message has failed, was returned, or has expired.
     Unfinished,
-    /// The application has not seen the first one, so its next delivery is the same attempt.
+    /// The application never saw the first message, so its redelivery must not count as a new attempt.
     Unseen,
 }
 
@@ -293,7 +293,7 @@ impl Drop for OrderedQueue<'_> {
 /// A response is sized to be processed in this time, well within the shortest invisible time.
 const PREFETCH_TIME: Duration = Duration::from_secs(1);
 const _: () = assert!(5 * PREFETCH_TIME.as_millis() <= MIN_INVISIBLE_TIME.as_millis());
-/// How often the queue is asked while it waits for a retry, or after it was left to others.
+/// How often the queue is polled while it waits for a retry, or after its messages were returned for other consumers.
 const RECHECK: Duration = Duration::from_secs(3);
-/// After so many empty responses, the long one is used after all.
+/// After this many empty responses, `shorten` gives up and uses the original response.
 const SHORTEN_ATTEMPTS: usize = 3;

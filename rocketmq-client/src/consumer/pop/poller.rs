@@ -1,4 +1,6 @@
-//! One request for messages, and the way of its messages to the application or back to the broker.
+//! Sends one POP request, and passes its messages to the application or back to the broker.
+//!
+//! Source tasks call [`Poller::poll`] with a [`Credit`], which is buffer capacity reserved for the response. Receivers call [`Poller::hand_out`]. Messages are returned to the broker by background tasks, which a shutdown awaits through `Poller::running`.
 
 use std::{
     borrow::Cow,
@@ -45,7 +47,7 @@ use crate::{
     },
 };
 
-/// Receives messages from the brokers of a topic into the window of a consumer. Cheap to clone.
+/// Polls a topic's brokers to fill a consumer's buffer. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Poller {
     pub(super) settler: Arc<Settler>,
@@ -53,7 +55,7 @@ pub(super) struct Poller {
     pub(super) tasks: BackgroundTasks,
     /// The tasks that receive messages, or return them to their brokers.
     pub(super) running: TaskTracker,
-    /// Cancelled when no more requests are made. Those in flight are completed.
+    /// Cancelled to stop new polls. Polls in flight still complete.
     pub(super) closing: CancellationToken,
     pub(super) window: Arc<Window<LeaseBuffer>>,
     pub(super) settings: Arc<PollSettings>,
@@ -66,7 +68,7 @@ pub(super) struct PollSettings {
     pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
-    /// Notified when messages have arrived that were requested ahead.
+    /// Notified when a pipelined request has brought messages.
     pub(super) prefetched: Notify,
     /// Notified when the application pauses the consumer.
     pub(super) paused: Notify,
@@ -153,7 +155,7 @@ impl Poller {
             let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
             self.adapt_acks(poll, ServerVersion(response.version()));
             batch_size.adapt(&response.body_bytes());
-            // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
+            // The invisible time starts just before the broker responds. That is no later than the longest time for which it holds a request, even if the response arrives later.
             let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
             let delivered = clock.elapsed() - held.saturating_sub(poll_time + HOLD_INTERVAL);
             let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
@@ -165,7 +167,7 @@ impl Poller {
         })
     }
 
-    /// Version 5.1.3 confirms a request with several acks of ordered messages, and ignores them. A server without a version may be that one.
+    /// Disables ack batching where it is unsafe. Version 5.1.3 confirms a batch ack for ordered messages but ignores it, and a server of unknown version might be 5.1.3.
     fn adapt_acks(&self, Poll { source, peer, .. }: Poll<'_>, version: ServerVersion) {
         if source.is_ordered() && (version.release().is_none() || version.lacks(Feature::ORDERED_BATCH_ACK)) {
             self.settler
@@ -201,7 +203,7 @@ impl Poller {
                 Err(error) => {
                     tracing::warn!(%error, "a message has no valid handle and is delivered again");
                     if source.is_ordered() {
-                        // The others must not overtake it.
+                        // Later messages must not overtake this message.
                         break;
                     }
                     continue;
@@ -243,7 +245,7 @@ impl Poller {
         messages
     }
 
-    /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: this method then settles the message.
+    /// Turns a buffered message into a delivery. If the message is unreadable or has no attempts left, this retries or dead-letters it and returns `None`.
     pub(super) fn hand_out(&self, Leased { message, lease, .. }: Leased) -> Option<Delivery> {
         let settler = &self.settler;
         let outcome = match message.unpack() {
@@ -274,7 +276,7 @@ impl Poller {
         );
     }
 
-    /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
+    /// Returns undelivered messages to their brokers, so that other consumers get them immediately.
     pub(super) fn release(&self, messages: impl IntoIterator<Item = Leased>) {
         messages
             .into_iter()
@@ -282,7 +284,7 @@ impl Poller {
             .for_each(|leased| self.release_buffered(&leased.lease));
     }
 
-    /// Returns and counts a message that the application has not seen, unless its broker may take it back first.
+    /// Returns and counts a message that the application has not seen, unless its invisible time is about to expire.
     pub(super) fn release_buffered(&self, lease: &Lease) {
         if lease.record.has_time_left(Instant::now()) {
             lease.record.begin_return(&self.settler.deliveries.counters);
@@ -293,6 +295,7 @@ impl Poller {
     /// Settles a message in the background, also while the client shuts down.
     pub(super) fn settle(&self, lease: &Lease, outcome: Outcome) {
         if !lease.settle(outcome) {
+            // The record has other unsettled messages, or a copy is being sent first.
             return;
         }
         let settler = Arc::clone(&self.settler);
@@ -308,7 +311,7 @@ impl Poller {
         }));
     }
 
-    /// Returns the messages of a response that arrives after its request has ended.
+    /// Spawns a task that waits for the late response to an abandoned request, and returns its messages to the broker.
     fn release_late(&self, late: LateAnswer, source: &Source, peer: &Peer) {
         let poller = self.clone();
         let source = source.clone();
@@ -334,5 +337,5 @@ fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError 
     OperationError::Unreadable { content: "response", reason: Arc::new(error) }
 }
 
-/// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
+/// The redelivery delay for an unreadable message. It is short: another consumer may be able to read the message, but waiting does not help.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

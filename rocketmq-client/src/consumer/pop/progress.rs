@@ -1,4 +1,4 @@
-//! How far each source of a consumer is, for the sampler of its load.
+//! The progress of each source (a broker or an ordered queue). Source tasks write it, and the load sampler reads it.
 
 use std::sync::{Arc, Weak};
 
@@ -17,12 +17,12 @@ pub(super) struct SourceProgress {
     pub(super) rest: Option<(Instant, usize)>,
     /// The offset of the message for which an ordered queue waits.
     pub(super) first_unfinished: Option<i64>,
-    /// The messages of its response that follow it.
+    /// The number of messages that wait behind `first_unfinished` in the same response.
     pub(super) waiting: usize,
 }
 
 impl AllProgress {
-    /// Adds `source`, until the result is dropped.
+    /// Registers `source` until the returned value is dropped.
     pub(super) fn add(&self, source: &Source) -> Arc<Mutex<SourceProgress>> {
         let progress = Arc::default();
         let mut all = self.0.lock();

@@ -14,8 +14,7 @@ use crate::{
 
 /// The error of a failed POP request to `peer`.
 ///
-/// The proxy reads the request as a pull, and responds with the text of the exception that follows. Before Java 15 that text is empty. The proxy
-/// is then recognised by a request for a route, which it serves and brokers do not.
+/// The proxy parses the request as a pull, and responds with the message of the resulting exception. Before Java 15 that message is empty. In that case a route request identifies the proxy, because brokers do not serve routes.
 pub(super) fn pop_error<'a>(
     settler: &'a Settler,
     source: &'a SourceMonitor,

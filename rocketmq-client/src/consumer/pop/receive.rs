@@ -1,4 +1,4 @@
-//! Handing out the messages of the buffer, one by one and in batches.
+//! The POP [`DeliverySource`], through which `receive` and `run` take messages from the buffer. Receiving also starts the main task, and restarts it if its runtime has shut down.
 
 use std::{
     num::NonZeroU32,
@@ -33,7 +33,7 @@ use crate::{
     runtime::{futures::boxed, tasks::RestartableTask},
 };
 
-/// What the handles of a consumer share.
+/// The state that a POP consumer's handles share. Its `Drop`, in `pop.rs`, closes the consumer.
 pub(super) struct PopShared {
     pub(super) client: Arc<ClientCore>,
     pub(super) subscription: Arc<Subscription>,
@@ -42,7 +42,7 @@ pub(super) struct PopShared {
     pub(super) polling: RestartableTask,
     pub(super) handlers: Arc<Handlers>,
     pub(super) order: DeliveryOrder,
-    /// Ends the requests in flight.
+    /// Cancels the requests in flight.
     pub(super) stop: CancellationToken,
 }
 
@@ -133,6 +133,7 @@ impl DeliverySource for PopShared {
         let Poller { window, closing, .. } = &self.poller;
         let now = Instant::now();
         if !window.read(Buffered::is_open) {
+            // The consumer is paused or closed, so the batch must not be delivered.
             self.put_back(batch.extract(|_| true));
             return false;
         }
@@ -162,8 +163,7 @@ impl DeliverySource for PopShared {
         self.poller.window.max_rate()
     }
 
-    /// The invisible time runs in the buffer. So it keeps no more messages than the limit hands out in a
-    /// quarter of that time.
+    /// The invisible time runs while messages are buffered, so the buffer keeps only as many as the rate limit allows in a quarter of that time.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
         let Poller { window, settings, .. } = &self.poller;
         let seconds = settings.invisible_time.as_secs_f64() / 4.0;

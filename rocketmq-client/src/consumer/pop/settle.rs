@@ -1,4 +1,6 @@
-//! Acks, releases, extensions and dead letters: requests about one delivery, each with a deadline of its own.
+//! Sends the requests that *settle* a POP message (ack, release, retry or dead letter), or extend its invisible time. Each request has its own deadline.
+//!
+//! Deliveries, and the poller's background tasks, await these methods directly. Only the copy of a message from a batch record is spawned here, when its [`BatchMessage`] is returned or dropped.
 
 use std::{
     sync::{
@@ -91,7 +93,7 @@ impl SettlerState {
 }
 
 impl Settler {
-    /// Settles a message. The request is sent with the last message of the record.
+    /// Settles a message. The broker is told once the record's last message is settled.
     pub(super) async fn settle(&self, lease: &Lease, mut outcome: Outcome) -> Result<(), SettleError> {
         if !matches!(outcome, Outcome::Ack)
             && let Some(message) = lease.in_batch.as_ref().and_then(|message| message.unsettled())
@@ -102,8 +104,7 @@ impl Settler {
         if lease.settle(outcome) { self.finish(&lease.record).await } else { Ok(()) }
     }
 
-    /// Makes the lease of a message whose record the broker cannot deliver again send a copy, unless the message is acked. An ordered record
-    /// is delivered again from its queue. `running` tracks the copy.
+    /// For a message of a batch record, which the broker cannot redeliver, makes the lease send a copy unless the message is acked. `running` tracks that copy. An ordered record needs no copy, because it is redelivered from its queue.
     pub(super) fn keep_if_in_batch(
         self: &Arc<Self>,
         lease: Lease,
@@ -127,7 +128,7 @@ impl Settler {
         Lease { in_batch: Some(Arc::new(BatchMessage::new(message.clone(), send_copy))), ..lease }
     }
 
-    /// Without an outcome, the message comes again when its invisible time ends, as any other.
+    /// Copies a message of a batch record with retries, and then marks it as acked. Without an `outcome`, the copy is delivered when the invisible time expires, like any dropped message.
     async fn settle_with_copy(
         self: Arc<Self>,
         lease: Lease,
@@ -193,7 +194,7 @@ impl Settler {
         match outcome {
             Outcome::Ack => return self.ack(record, &handle).await,
             Outcome::DeadLetter(letters) => return self.dead_letter(record, &handle, &letters).await,
-            // The broker has taken it back. A change would make it deliver a second copy.
+            // The invisible time has expired. Changing it now would make the broker deliver a second copy.
             Outcome::Release if !record.is_valid(Instant::now()) => {}
             Outcome::Release => self.change_in_turn(record, self.release_delay(), NextAttempt::Same).await?,
             Outcome::Retry(delay) => self.change_in_turn(record, delay, NextAttempt::Higher).await?,
@@ -206,8 +207,7 @@ impl Settler {
         if self.state.has_abandoned_polls.load(Relaxed) { RELEASE_AFTER_EXIT } else { RELEASE_AFTER }
     }
 
-    /// Copies the failed messages of a record to the dead letters of the group, and acks it then. Brokers do this by themselves only for
-    /// messages that are pulled. If a response is lost, there are two dead letters.
+    /// Copies a record's failed messages to the dead-letter queue, and then acks the record. Brokers do this themselves only for pulled messages. A lost response results in a duplicate dead letter.
     fn dead_letter<'a>(
         &'a self,
         record: &'a LeasedRecord,
@@ -221,6 +221,7 @@ impl Settler {
             if letters.iter().all(|letter| attempts.is_last(&letter.message))
                 && !record.is_valid(Instant::now())
             {
+                // The broker redelivers the expired record anyway, so copying it now would create a duplicate.
                 return Ok(());
             }
             self.copy_dead_letters(letters).await?;
@@ -266,7 +267,7 @@ impl Settler {
         self.change_in_turn(record, duration, NextAttempt::Higher).await
     }
 
-    /// The same for a caller that has [locked the renewal](LeasedRecord::lock_renewal) of its response.
+    /// Like [`extend`](Self::extend), for a caller that holds the [renewal lock](LeasedRecord::lock_renewal).
     pub(super) async fn renew(&self, record: &LeasedRecord, duration: Duration) -> Result<(), SettleError> {
         self.change(record, duration, NextAttempt::Higher).await
     }
@@ -285,7 +286,7 @@ impl Settler {
         self.complete_ack(record, handle, self.limit.begin(), None).await
     }
 
-    /// Sends an ack until its outcome is final. `queued` is its result in the queue, if it has been there. A repeated ack changes nothing.
+    /// Sends an ack, with retries, which are safe because acks are idempotent. `queued` is the result of the first attempt, if that has already gone through the ack queue.
     pub(super) async fn complete_ack(
         &self,
         record: &LeasedRecord,
@@ -310,7 +311,7 @@ impl Settler {
         Ok(())
     }
 
-    /// Repeats an ack that nobody awaits and that has ended with `result`, as long as its message is invisible and the consumer is open.
+    /// Retries a background ack whose `result` is an error, as long as its message is invisible and the consumer is open.
     pub(super) async fn repeat_ack(
         &self,
         record: &LeasedRecord,
@@ -336,7 +337,7 @@ impl Settler {
         result
     }
 
-    /// Changes the invisible time, to [`MAX_INVISIBLE_TIME`] at most. A repeated request can cause one more delivery, which is also possible without it.
+    /// Changes the invisible time, capped at [`MAX_INVISIBLE_TIME`]. Retrying the request can cause an extra delivery, but so can not retrying it.
     fn change<'a>(
         &'a self,
         record: &'a LeasedRecord,
@@ -371,7 +372,7 @@ impl Settler {
         })
     }
 
-    /// The error of a request about the message of `handle`. Warns once if the user lacks the right for retries, which few expect.
+    /// Builds the error for a failed request. Warns once if the user lacks the permission on the retry topic, which is easy to overlook.
     fn settle_error(&self, handle: &ReceiptHandle, failure: &PeerFailure) -> SettleError {
         let error = failure.error();
         if matches!(error, OperationError::Answer { remark, .. } if is_access_refusal(remark))
@@ -397,24 +398,24 @@ impl Settler {
     }
 }
 
-/// The attempt of the delivery after an invisible time.
+/// Whether the next delivery counts as a new attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NextAttempt {
     Same,
     Higher,
 }
 
-/// More than a consumer requests from a broker at the same time.
+/// Where counting finished deliveries stops. The count only limits pipelining, and this exceeds what is ever requested from one broker at a time.
 const MAX_COUNTED: usize = 1_024;
-/// How long the copy of a message from a batch record is repeated in the background: longer than the restart of a broker.
+/// How long the copy of a message from a batch record is retried in the background: longer than a broker restart.
 const MAX_COPY_TIME: Duration = Duration::from_secs(180);
-/// The pause before an ack in the background gets another timeout.
+/// The backoff before a failed background ack is retried with a new timeout.
 const ACK_PAUSE: Duration = Duration::from_millis(500);
+/// The backoff between attempts to copy a message of a batch record.
 const COPY_PAUSE: Duration = Duration::from_secs(2);
 /// The invisible time of messages that are released.
 const RELEASE_AFTER: Duration = Duration::from_millis(1);
-/// The same while the broker could deliver them to a request that this consumer has abandoned. By then the process has closed the
-/// connection, which ends the request. Or it goes on, and releases them once more.
+/// Replaces [`RELEASE_AFTER`] while the broker could deliver the messages to a poll that this consumer has abandoned. By then an exiting process has closed the connection, which cancels the poll. A process that keeps running releases the messages again.
 const RELEASE_AFTER_EXIT: Duration = Duration::from_secs(1);
 /// The shortest invisible time that the builder accepts.
 pub(super) const MIN_INVISIBLE_TIME: Duration = Duration::from_secs(5);

@@ -1,4 +1,8 @@
-//! The loop that receives messages from one source: with one request at a time, or with several while it has a backlog.
+//! The task that polls one [`Source`]: a broker, or a queue if messages are ordered. `main_task.rs` spawns it.
+//!
+//! It normally keeps one long poll in flight, and pipelines requests while the source has a backlog. Each request holds a [`Credit`]: buffer capacity that is reserved for the response, and freed when the credit is dropped.
+//!
+//! The main task runs [`Poller::release_surplus`], which returns messages that wait in the buffer for too long.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -38,13 +42,12 @@ struct BacklogEstimate {
     responses: ResponseHistory,
     /// The number of messages that the broker had left after the last response.
     rest: usize,
-    /// Shows that number to the sampler of the load.
+    /// Publishes `rest` to the load sampler.
     progress: Arc<Mutex<SourceProgress>>,
 }
 
 impl Poller {
-    /// Receives messages from `source` as long as the window has room. Ends when the consumer closes, or the broker has not been in the
-    /// route for [`MAX_ABSENCE`].
+    /// Polls `source` whenever the buffer has capacity. Returns when the consumer closes, or the broker has been missing from the route for [`MAX_ABSENCE`].
     ///
     /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
@@ -64,6 +67,7 @@ impl Poller {
                 continue;
             };
             last_in_route = Instant::now();
+            // A blocked queue is polled only to apply an offset reset, and a trial request only probes for a backlog. Neither should be held as a long poll.
             let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
             let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
             let attempt_id = ordered.as_ref().map(OrderedQueue::attempt_id).unwrap_or_default();
@@ -109,7 +113,7 @@ impl Poller {
         true
     }
 
-    /// Makes the request of `credit`, and further ones if there is a backlog. Returns the least time from its start to the next request.
+    /// Sends the request that `credit` was reserved for, and pipelines more if there is a backlog. Returns the minimum interval from this request's start to the next request.
     async fn receive(
         &self,
         poll: Poll<'_>,
@@ -134,10 +138,11 @@ impl Poller {
         };
         poll.monitor.responded();
         self.learn(backlog, flight, &popped);
-        // A broker may respond at once that it has no message. After a trial, the request that it holds follows at once.
+        // Avoid a busy loop if the broker returns empty responses immediately. After a trial request, the long poll follows without delay.
         let interval =
             if popped.messages.is_empty() && !credit.is_trial { MIN_PAUSE } else { Duration::ZERO };
         self.take_in(popped.messages, ordered);
+        // The messages now count as buffered, so the reservation can be freed.
         drop(credit);
         if backlog.rest == 0 {
             backlog.depth.rest();
@@ -172,7 +177,7 @@ impl Poller {
         if messages.is_empty() {
             self.window.update(LeaseBuffer::shrink);
         } else {
-            // A failure that lasts is reported again.
+            // Clear the stored error. If the failure persists, it is reported again.
             drop(self.window.take_failure());
         }
         match ordered {
@@ -181,9 +186,9 @@ impl Poller {
         }
     }
 
-    /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds these requests.
+    /// Pipelines requests while the broker has a backlog and the application keeps up. These requests are not long polls.
     ///
-    /// All requests are awaited, also after a failure, because their messages are lent to this consumer.
+    /// All responses are awaited, even after a failure, because their messages are leased to this consumer.
     async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
         let poll = Poll { poll_time: Duration::ZERO, messages: MAX_BATCH, ..poll };
         let mut in_flight = FuturesUnordered::new();
@@ -215,7 +220,7 @@ impl Poller {
         }
     }
 
-    /// The room for a request beside those `in_flight`, if one would help.
+    /// Reserves buffer capacity for another pipelined request, if one would help.
     fn reserve_ahead(
         &self,
         poll: Poll<'_>,
@@ -224,7 +229,7 @@ impl Poller {
     ) -> Option<Credit<'_, LeaseBuffer>> {
         let settler = &self.settler;
         let peer = Some(poll.peer);
-        // Many handlers take their first messages at once, however slow they are.
+        // Only finished messages prove that the application is fast: many slow handlers also take their first messages immediately.
         let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
         let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);
         if depth <= in_flight.max(1) {
@@ -263,7 +268,7 @@ impl Poller {
         now
     }
 
-    /// Returns buffered messages to their brokers if the application will not take them soon. Never ends.
+    /// Returns buffered messages to their brokers if the application will not take them soon. Runs forever.
     pub(super) async fn release_surplus(&self) {
         join(self.release_prefetched(), self.release_paused()).await;
     }
@@ -280,7 +285,7 @@ impl Poller {
         }
     }
 
-    /// Returns the messages that were requested ahead, if the application has become too slow for them.
+    /// Returns messages from pipelined requests to their brokers, if the application has slowed down.
     async fn release_prefetched(&self) {
         let patience = MAX_SURPLUS_TIME.min(self.settings.invisible_time / 4) / 2;
         loop {
@@ -300,9 +305,9 @@ fn is_misdirected(error: &ReceiveError) -> bool {
         if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
-/// The most requests at one broker. Further ones would mostly find its queues locked.
+/// The maximum number of concurrent requests per broker. More would mostly find its queues locked.
 const MAX_IN_FLIGHT: usize = 16;
-/// How long a message may wait beyond the limit of the buffer.
+/// How long messages in excess of the buffer's limit are kept.
 const MAX_SURPLUS_TIME: Duration = Duration::from_secs(5);
 /// How long a paused consumer keeps its buffered messages.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);

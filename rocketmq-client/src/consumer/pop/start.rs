@@ -1,4 +1,4 @@
-//! Fixing where a group begins at each broker, without receiving a message.
+//! Establishes a group's start position at each broker, without receiving a message. `PopConsumer::start` does this for all brokers, and otherwise the first poll of each broker does.
 //!
 //! Brokers apply [`StartPosition::Latest`] to each queue when it is first read. That skips the messages of a queue that is added later, or
 //! whose broker is reached late. So the consumer stores the start of a new group itself, and its requests ask for the earliest message.
@@ -45,7 +45,7 @@ use crate::{
     },
 };
 
-/// The start of a consumer at each of its brokers. It keeps the client alive.
+/// A consumer's start position at each of its brokers. Keeps the client alive.
 #[derive(Debug)]
 pub(super) struct BrokerStarts {
     pub(super) group: GroupStart,
@@ -69,7 +69,7 @@ impl BrokerStarts {
     /// Asks all brokers of the topic until each has a position for the group, or refuses it.
     pub(super) async fn start(self: &Arc<Self>, monitor: &Monitor) -> Result<(), ReceiveError> {
         self.group.begin();
-        // Not the monitor of the consumer, whose sources may wait for room in the buffer.
+        // Use a separate monitor, because the consumer's own sources may be waiting for buffer capacity.
         let monitor = monitor.fork();
         let mut watcher = RouteWatcher::new(&self.settler.routes, &monitor);
         let (mut asked, mut tasks) = (HashSet::new(), JoinSet::new());
@@ -89,7 +89,7 @@ impl BrokerStarts {
         }
     }
 
-    /// The monitor waits for `source` until it is dropped at the end.
+    /// Retries the start at one broker until it succeeds. Returning drops `source`, which tells the monitor that this broker is ready.
     async fn start_at(self: Arc<Self>, source: SourceMonitor) {
         let (Settler { routes, topic, .. }, mut pauses) = (&*self.settler, POLL_PAUSES);
         let attempt = async || {
@@ -106,8 +106,7 @@ impl BrokerStarts {
         }
     }
 
-    /// Where the broker of `source` is to begin in a queue for which the group has no offset. Precedes each request for messages, and fails
-    /// if the broker is too old for it. Cancel safe.
+    /// Returns where the broker should start in queues for which the group has no offset. Called before each poll. Fails if the broker is too old for POP in the configured order. Cancel safe.
     pub(super) fn position<'a>(
         &'a self,
         source: &'a SourceMonitor,
@@ -153,7 +152,7 @@ impl BrokerStarts {
         Ok(position)
     }
 
-    /// Moves those of the `used` offsets back that are past the ends of their queues. If the broker withholds the ends, they stay.
+    /// Moves back any `used` offset that is past the end of its queue. If the broker refuses to report the ends, the offsets stay unchanged.
     async fn check_ends(
         &self,
         peer: &Peer,
@@ -175,7 +174,7 @@ impl BrokerStarts {
         Ok(())
     }
 
-    /// The position for a broker that withholds the offsets of its queues with `error`.
+    /// Chooses the start position for a broker that refused an offset request with `error`.
     async fn leave_to_broker(
         &self,
         source: &SourceMonitor,
@@ -226,8 +225,7 @@ impl BrokerStarts {
     }
 }
 
-/// Whether `error` is a broker's last word on a request about offsets. The broker may deliver messages all the same, as for a static topic or
-/// to a user without the right `GET`.
+/// Whether `error` is a definitive refusal of an offset request. The broker may still deliver messages, for example for a static topic, or to a user without the `GET` permission.
 fn is_withheld(error: &OffsetError) -> bool {
     match error {
         OffsetError::Operation(OperationError::Answer { code, remark }) => {

@@ -1,12 +1,10 @@
-//! How a consumer finds out what limits it. Nothing here decides anything, and a message only pays for being counted.
+//! Diagnoses a consumer's bottleneck. This never affects the consumer's behaviour, and the only cost per message is a counter update.
 //!
-//! | step | file |
-//! |---|---|
-//! | About once a second, the kind of consumer makes an [`Observation`] of the state that it has anyway. | `fetch/load.rs`, `pop/load.rs` |
-//! | The observation gets one cause. | `load/cause.rs` |
-//! | The causes of the last half minute give the bottleneck, and the lags of the last minute tell whether the consumer falls behind. | `load/history.rs` |
-//! | The messages at a broker that has left the route stay in the lag. | `load/missing.rs` |
-//! | The result goes to the status, the metric and the log. | [`run`] |
+//! 1. About once a second, the engine makes an [`Observation`] of its existing state (`fetch/load.rs`, `pop/load.rs`).
+//! 2. `load/cause.rs` attributes the observation to one cause.
+//! 3. `load/history.rs` derives the bottleneck from the causes of the last 30 s, and decides from the last minute's lag whether the consumer is falling behind.
+//! 4. `load/missing.rs` keeps the backlog of a broker that has left the route in the lag.
+//! 5. [`run`] publishes the result to the status, the metric and the log.
 
 mod cause;
 mod history;
@@ -33,7 +31,7 @@ use crate::{
     },
 };
 
-/// Keeps the load of the consumer of `monitor` up to date. Never ends.
+/// Keeps the load in `monitor` up to date. Never returns.
 pub(crate) async fn run(monitor: &Monitor, routes: &Routes, observe: impl Fn() -> Observation) {
     let mut queues = QueueWatch::default();
     let mut history = History::default();
@@ -69,7 +67,7 @@ pub(crate) async fn run(monitor: &Monitor, routes: &Routes, observe: impl Fn() -
     }
 }
 
-/// Tells operators of the changes of a load.
+/// Reports changes of the load in the log and the metrics.
 struct Reporter<'a> {
     settings: &'a MonitorSettings,
     /// The bottleneck under which the metric counts the consumer.
@@ -104,7 +102,7 @@ impl Reporter<'_> {
         }
         let is_news = match self.warned {
             None => true,
-            // The remedy of the last line no longer applies. Two causes that take turns must not fill the log.
+            // Warn again if the cause, and so the remedy, has changed. The pause keeps alternating causes from flooding the log.
             Some((warned, at)) => bottleneck != warned && bottleneck.is_cause() && now - at >= WARNING_PAUSE,
         };
         if load.is_falling_behind && is_news {
@@ -118,7 +116,7 @@ impl Reporter<'_> {
     }
 }
 
-/// It is no divisor of a second or a minute, so that the samples do not keep step with periodic traffic.
+/// The sampling interval. It divides neither a second nor a minute, so that samples do not synchronise with periodic traffic.
 const LOAD_INTERVAL: Duration = Duration::from_millis(1_070);
 // The documented period of a load is 30 s.
 const _: () = assert!((LOAD_INTERVAL.as_millis() * history::PERIOD as u128).abs_diff(30_000) < 500);

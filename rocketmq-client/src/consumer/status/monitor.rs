@@ -1,8 +1,6 @@
-//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the
-//! consumer come from this record.
+//! Tracks which of a consumer's name servers and brokers are working. The consumer's log lines, status and readiness are derived from this state.
 //!
-//! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to
-//! its [`SourceMonitor`]. All of these monitors write to the one state in the [`ConsumerMonitor`].
+//! A consumer has one [`Monitor`] per topic. A *source* is a task that sends requests to one broker, and reports to its [`SourceMonitor`]. Dropping that monitor removes the source. All monitors write to the same state in the [`ConsumerMonitor`].
 //!
 //! A consumer is *ready* when each required topic has a route whose brokers allow reading, and each source
 //! has its position, is refused by its broker, or is idle. The start waits for that in [`Monitor::ready`].
@@ -44,7 +42,7 @@ pub(crate) struct Monitor {
     route_history: Arc<Mutex<RouteHistory>>,
 }
 
-/// What the monitors of the topics of a consumer share.
+/// The state shared by all of a consumer's topic monitors.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerMonitor {
     state: watch::Sender<MonitorState>,
@@ -65,12 +63,12 @@ pub(crate) struct MonitorSettings {
     pub(crate) is_optional: bool,
 }
 
-/// How a consumer has got the first route of its topic. A later variant overrides an earlier one.
+/// How a consumer obtained its topic's first route. Later variants override earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RouteHistory {
     /// No lookup has failed before.
     Found,
-    /// A lookup has failed before, for another reason than a topic that is waited for.
+    /// An earlier lookup failed, and not because the consumer was waiting for the topic's creation.
     Delayed,
     /// The consumer has waited for the topic to be created.
     Created,
@@ -98,7 +96,7 @@ struct SourceState {
     /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic
     /// is optional.
     is_positioned: bool,
-    /// Whether nothing is expected of the source: it is paused or asks no more, or its broker has left.
+    /// Whether no response is expected: the source is paused or has stopped sending requests, or its broker has left.
     is_idle: bool,
     responded: Option<Instant>,
     error: Option<ReceiveError>,
@@ -207,8 +205,7 @@ impl Monitor {
         self.update(|topic| topic.has_route = true);
     }
 
-    /// Records how the last lookup has ended. Returns the error of that lookup if it is permanent for this
-    /// consumer.
+    /// Records the result of the latest route lookup. Returns its error if that is permanent for this consumer.
     pub(crate) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
@@ -236,8 +233,7 @@ impl Monitor {
         self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
     }
 
-    /// The status of the consumer. The consumer reaches the state `limit` if that is `Closed`, or if nothing
-    /// holds up its start.
+    /// Returns the consumer's status. First advances its state to `limit`, if `limit` is `Closed` or the consumer is ready.
     pub(crate) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
         let state = self.consumer.state.borrow();
         let new = |name: &Arc<str>, since_response| BrokerStatus {
@@ -299,8 +295,7 @@ impl Monitor {
     /// Waits until each source has its position, or is refused by its broker. Fails at once if the consumer
     /// cannot go on.
     ///
-    /// Any other failure ends the wait after [`START_TIMEOUT`]. Without a failure the wait has no limit,
-    /// since each request fails at a silent peer.
+    /// Transient failures are returned only after [`START_TIMEOUT`]. Without a failure the wait needs no limit, because a request to an unresponsive peer eventually times out.
     pub(crate) async fn ready(&self) -> Result<(), ReceiveError> {
         let is_decided = |state: &MonitorState| state.is_ready() || state.final_error().is_some();
         let result = |state: &MonitorState| match state.final_error().or_else(|| state.obstacle()) {
@@ -317,8 +312,7 @@ impl Monitor {
         result(&state.expect("the monitor has the sender"))
     }
 
-    /// Writes a line a minute for a broker that is down. A broker that refuses gets a line for each group and
-    /// topic.
+    /// Logs a failure at most once a minute: per broker if the broker is down, and per broker, group and topic if it refuses the consumer.
     fn log(&self, broker: &str, error: &ReceiveError) {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let is_due = match error {
@@ -359,7 +353,7 @@ impl MonitorState {
         self.topics.iter().filter(|topic| !topic.settings.is_optional)
     }
 
-    /// Why the consumer cannot go on.
+    /// Returns the permanent error that keeps the consumer from continuing, if any.
     fn final_error(&self) -> Option<ReceiveError> {
         for source in self.active() {
             let Some(error) = &source.error else { continue };
@@ -472,16 +466,14 @@ impl SourceMonitor {
         }
     }
 
-    /// Records that another member has the lock of the queue. That is no failure, and says nothing about the
-    /// queue's messages.
+    /// Records that another member holds the queue's lock. This is not a failure, and says nothing about the queue's messages.
     pub(crate) fn locked_out(&self) {
         // `responded` stays as it is, or the status would show the locked queue as empty.
         self.update(|source| source.error.take().is_some());
         self.positioned();
     }
 
-    /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does
-    /// not end the consumer.
+    /// Records and logs a failure. Returns whether it keeps the whole consumer from continuing.
     pub(crate) fn failed(&self, error: ReceiveError) -> bool {
         self.monitor.log(&self.broker, &error);
         let is_permanent = error.is_permanent();
@@ -501,7 +493,7 @@ impl SourceMonitor {
         true
     }
 
-    /// Records that the route has had no address of the broker for the time `absence`.
+    /// Records that the broker's address has been missing from the route for `absence`.
     pub(crate) fn absent(&self, absence: Duration) {
         let Monitor { settings, consumer, topic, .. } = &self.monitor;
         let is_expected = settings.brokers.is_some()
@@ -515,12 +507,12 @@ impl SourceMonitor {
         }
     }
 
-    /// Expects nothing of the source until its next response or failure.
+    /// Marks the source as idle until its next response or failure.
     pub(crate) fn rest(&self) {
         self.update(|source| !std::mem::replace(&mut source.is_idle, true));
     }
 
-    /// Waits for `resumed`. Meanwhile nothing is expected of the source.
+    /// Waits for `resumed`, and marks the source as idle in the meantime.
     pub(crate) async fn paused_until<T>(&self, resumed: impl Future<Output = T>) -> T {
         let mut resumed = pin!(resumed);
         // A source that is not paused must not be idle even briefly: a start on another thread could find the
@@ -561,8 +553,7 @@ impl Drop for SourceMonitor {
     }
 }
 
-/// How long a broker that is not in the route any more is looked for. After that, a broker that returns is
-/// found with the next regular lookup.
+/// How long a consumer actively looks for a broker that has left the route. If the broker returns later, the next regular lookup finds it.
 pub(crate) const MAX_ABSENCE: Duration = Duration::from_secs(60);
-/// How long the start of a consumer waits for failures to pass.
+/// How long `start` tolerates transient failures. After this time it fails on any failure, but never merely because servers are slow.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,13 +1,12 @@
-//! Whether a consumer can ask for messages.
+//! The public status of a consumer.
 
 use std::{sync::Arc, time::Duration};
 
 use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe::load::ConsumerLoad};
 
-/// The state of a consumer, and what it knows about its name servers and brokers. It tells a topic without messages from one that cannot be read.
+/// A consumer's state, and the health of its name servers and brokers. Use it to distinguish an empty topic from one that cannot be read.
 ///
-/// The state of the peers follows the requests for messages. So it is empty before the first one, and does not change while the buffer is full. A silent
-/// broker is noticed 10 s after the poll time, and silent name servers within 45 s.
+/// Health is derived from the consumer's requests for messages. It is therefore unknown before the first request, and does not change while the buffer is full. An unresponsive broker is detected 10 s after the poll time, and unresponsive name servers within 45 s.
 ///
 /// A name server that has just restarted knows only some brokers. The status and the consumer's `start` cover
 /// those, and the consumer finds the others later.
@@ -15,7 +14,7 @@ use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe:
 /// # Examples
 ///
 /// ```no_run
-/// # fn doc(consumer: rocketmq_client::PopConsumer) {
+/// # fn doc(consumer: rocketmq_client::GroupConsumer) {
 /// let status = consumer.status();
 /// println!("ready: {}", status.is_ready());
 /// for error in status.errors() {
@@ -26,30 +25,30 @@ use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe:
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConsumerStatus {
-    /// How far the consumer is in its life.
+    /// The consumer's lifecycle state.
     pub state: ConsumerState,
     /// Whether the consumer has found the brokers of its topic.
     pub has_route: bool,
-    /// Why the last lookup of the route has failed. The consumer continues with the brokers that it knows.
+    /// The error of the latest route lookup, if it failed. The consumer continues with the brokers that it knows.
     pub route_error: Option<RouteError>,
-    /// The brokers, ordered by name. Those with only paused queues are left out. So is one that the route has lacked for a minute, unless
+    /// The brokers, sorted by name. A broker is omitted if all its queues are paused. It is also omitted after a minute's absence from the route, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
-    /// What has limited the consumer lately.
+    /// The consumer's recent throughput, lag and bottleneck.
     pub load: ConsumerLoad,
 }
 
-/// How far a consumer is in its life. It never goes back.
+/// The lifecycle state of a consumer. It only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ConsumerState {
-    /// It was built, and neither started nor asked for a message.
+    /// The consumer was built, but has not been started or asked for a message.
     NotStarted,
-    /// It is looking for its brokers, its group, or the position of a queue.
+    /// The consumer is finding its brokers, joining its group, or determining start positions.
     Starting,
-    /// It has got as far as [`start`](crate::MessageConsumer::start) waits for. It stays in this state during outages and pauses.
+    /// The consumer has completed the steps that [`start`](crate::MessageConsumer::start) waits for. It stays in this state during outages and pauses.
     Running,
-    /// It was closed or shut down, and requests no more messages.
+    /// The consumer was closed or shut down, and requests no more messages.
     Closed,
 }
 
@@ -59,8 +58,7 @@ pub enum ConsumerState {
 pub struct BrokerStatus {
     /// The name of the broker.
     pub name: Arc<str>,
-    /// The time since it has delivered messages or responded that it has none, for the queue where that is longest ago. `None` until it has
-    /// done so for each queue.
+    /// The time since the broker last responded to a request for messages, even with an empty response. This is the maximum over its queues, and `None` until it has responded for each queue.
     pub since_response: Option<Duration>,
     /// Why one of its queues cannot be read at the moment.
     pub error: Option<ReceiveError>,
@@ -75,9 +73,9 @@ impl BrokerStatus {
 }
 
 impl ConsumerStatus {
-    /// Whether the consumer is [running](ConsumerState::Running), and not all of its brokers are failing. It is meant for a readiness probe.
+    /// Returns whether the consumer is [running](ConsumerState::Running) and not all its brokers are failing. Intended for readiness probes.
     ///
-    /// A consumer that is ready may still have [`errors`](Self::errors), for which some messages wait.
+    /// A ready consumer may still have [`errors`](Self::errors) that delay some messages.
     #[must_use]
     #[doc(alias("health", "is_healthy", "readiness"))]
     pub fn is_ready(&self) -> bool {
@@ -85,7 +83,7 @@ impl ConsumerStatus {
         self.state == ConsumerState::Running && !is_failing
     }
 
-    /// The errors of the route and of the brokers.
+    /// Returns the current route and broker errors.
     pub fn errors(&self) -> impl Iterator<Item = ReceiveError> {
         let route = self.route_error.clone().map(ReceiveError::Route);
         route.into_iter().chain(self.brokers.iter().filter_map(|broker| broker.error.clone()))

@@ -1,4 +1,4 @@
-//! The start of a POP group whose offset is past the end of a queue. The broker reads that offset itself, so the consumer corrects it there.
+//! Corrects a POP group's offset if it is past the end of a queue. The broker reads that offset itself, so the correction has to be committed.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
@@ -65,7 +65,7 @@ fn commit_within_queue<'f>(
                 Ok((Origin::of(status, &response, offset), response))
             }
         };
-        // Some brokers continue POP where the last pull of the group has ended. So the last pull is always that of the message before the offset.
+        // Some brokers continue POP where the group's last pull ended, so always finish by pulling the message just before the offset.
         let search = async {
             let (_, PullResponse { min_offset, max_offset, .. }) = pull(offset - 1).await?;
             if offset <= max_offset {
@@ -85,7 +85,7 @@ fn commit_within_queue<'f>(
     })
 }
 
-/// The end of a queue. `None` if the broker does not serve that request, as without the right `GET`.
+/// Returns a queue's end offset, or `None` if the broker does not serve the request, for example without the `GET` permission.
 async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
     match at.offset::<MaxOffset<'_>>(&at.header()).await {
         Err(error) if is_unserved(&error) => {

@@ -1,10 +1,9 @@
-//! Taking back what a group has pulled and not committed, before its POP consumer begins.
+//! Rewinds a group's pull position to its committed offset before a POP consumer starts.
 //!
 //! A broker notes how far each group has pulled. With `popConsumerKVServiceEnable`, unordered POP continues there and not at the committed
 //! offset. So it would skip what an earlier consumer of the group had in its buffer.
 //!
-//! POP itself leaves the committed offset one response behind, until its next request. The offsets do not tell the two cases apart, so a
-//! start at such a broker can repeat one response of each queue.
+//! POP itself leaves the committed offset one response behind until its next request. The two cases cannot be told apart, so starting at such a broker can redeliver one response per queue.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,7 +28,7 @@ use crate::{
 
 /// Makes POP continue at the committed offsets in `queues`, which are of one topic at the broker `peer`. Cancel safe.
 ///
-/// If the broker refuses or ignores the pulls that this takes, there is a warning. An error is one that may pass.
+/// Only warns if the broker refuses or ignores the necessary pulls. Returned errors are transient.
 pub(super) async fn rewind(
     store: &OffsetStore,
     peer: &Peer,
@@ -38,7 +37,7 @@ pub(super) async fn rewind(
     let Some(first) = queues.first() else { return Ok(()) };
     let (mut offsets, is_known) = match uncommitted_pulls(store, peer, first).await {
         Some(offsets) => (offsets, true),
-        // Where a rewind is not needed, it only costs a message.
+        // Rewind all queues. An unnecessary rewind only costs pulling one message.
         None => (committed(store, queues).await?, false),
     };
     let rewind = |(queue, offset)| rewind_queue(store, peer, queue, offset, is_known);
@@ -81,8 +80,7 @@ fn rewind_queue<'a>(
     })
 }
 
-/// The committed offsets that are behind the group's pulls, in the topic and at the broker of `queue`. `None` if the broker does not tell,
-/// as without the right `GET`.
+/// Returns the committed offsets that are behind the group's pull position, for the topic and broker of `queue`. `None` if the broker does not report them, for example without the `GET` permission.
 async fn uncommitted_pulls(
     store: &OffsetStore,
     peer: &Peer,
@@ -106,7 +104,7 @@ async fn uncommitted_pulls(
         .collect()
 }
 
-/// The committed offsets of those `queues` that have one, and whose broker does not refuse to name it.
+/// Returns the committed offsets of `queues`. Skips queues that have none, or whose broker refuses the request.
 async fn committed(
     store: &OffsetStore,
     queues: &[MessageQueue],
@@ -122,7 +120,7 @@ async fn committed(
     Ok(offsets)
 }
 
-/// Whether the failure of a pull is one of the connection or of the moment, and not the broker's last word.
+/// Whether a pull's failure is transient, rather than a definitive refusal.
 fn may_pass(error: &OperationError) -> bool {
     match error {
         OperationError::Answer { code: Code::SYSTEM_ERROR, .. } => !is_rejection(error),

@@ -1,4 +1,4 @@
-//! What the messages of a consumer wait for at one moment.
+//! Determines what a consumer's messages are waiting for in a single observation.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,7 +17,7 @@ pub(super) struct Cause {
     pub(super) message: Option<MessagePosition>,
 }
 
-/// What the previous observation has had, which tells a lasting state of a queue from a passing one.
+/// Remembers the previous observation, to distinguish a queue's persistent state from a momentary one.
 #[derive(Debug, Default)]
 pub(super) struct QueueWatch {
     queues: BTreeMap<MessageQueue, WatchedQueue>,
@@ -33,7 +33,7 @@ struct WatchedQueue {
 }
 
 impl QueueWatch {
-    /// `hindrance` is a hook or a broker that fails. `usual_time` is that of a handler.
+    /// Returns the cause for `observation`. `hindrance` is a failing hook or broker, and `usual_time` is the average handler duration.
     pub(super) fn cause(
         &mut self,
         observation: &Observation,
@@ -46,16 +46,16 @@ impl QueueWatch {
         let hang_time = MIN_HANG.max(usual_time.unwrap_or_default().saturating_mul(HANG_FACTOR));
         let of_queue = self.worst_queue(&observation.queues, hang_time, now);
         if let Some(bottleneck) = of_all_queues(observation, has_progress).or(hindrance) {
-            // A message that hangs is named in any case, since it stays when the other cause is gone.
+            // Always report a hung message, because it remains after the other cause is fixed.
             let hung = of_queue.filter(|cause| cause.bottleneck == Bottleneck::Message);
             return Cause { bottleneck, message: hung.and_then(|cause| cause.message) };
         }
-        // A run that has room and leaves messages is limited by something that the consumer cannot see, such as the CPU.
+        // If messages are ready and handlers are free, the limit is something that the consumer cannot see, such as the CPU.
         let otherwise = if observation.has_ready { Bottleneck::Unknown } else { Bottleneck::Nothing };
         of_queue.unwrap_or(Cause { bottleneck: observation.awaited.unwrap_or(otherwise), message: None })
     }
 
-    /// The cause of the queue with the most messages that wait. Remembers `queues` for the next call.
+    /// Returns the cause for the waiting queue with the largest lag. Remembers `queues` for the next call.
     fn worst_queue(
         &mut self,
         queues: &[QueueObservation],
@@ -86,7 +86,7 @@ impl QueueWatch {
     }
 }
 
-/// What holds up all queues together. `has_progress` says whether a message has ended since the previous observation.
+/// Returns the bottleneck that affects all queues, if any. `has_progress` tells whether any message has finished since the previous observation.
 fn of_all_queues(observation: &Observation, has_progress: bool) -> Option<Bottleneck> {
     let &Observation { is_paused, has_ready, is_throttled, busy_handlers, max_handlers, .. } = observation;
     if is_paused {
@@ -105,6 +105,6 @@ fn of_all_queues(observation: &Observation, has_progress: bool) -> Option<Bottle
     }
 }
 
-/// A message hangs if it has taken this time, and [`HANG_FACTOR`] times as long as others.
+/// A message counts as hung once it has taken at least this long, and [`HANG_FACTOR`] times as long as the average.
 const MIN_HANG: Duration = Duration::from_secs(30);
 const HANG_FACTOR: u32 = 10;

@@ -15,9 +15,9 @@ use crate::observe::{
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The oldest first. There are at most those of two periods.
+    /// The samples of the last two periods, oldest first.
     samples: VecDeque<Sample>,
-    /// The lowest lag since the consumer has last kept up.
+    /// The lowest lag since the consumer last kept up.
     lowest_lag: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ impl History {
         load
     }
 
-    /// The cause of more than half of the recent samples, as the latest of them has it.
+    /// Returns the cause shared by more than half of the recent samples, with the details of the latest such sample.
     fn prevailing_cause(&self) -> Cause {
         let samples = self.recent().len();
         let prevails = |bottleneck: &Bottleneck| {
@@ -114,10 +114,10 @@ impl History {
     }
 }
 
-/// The samples of 30 s.
+/// The number of samples in 30 s.
 pub(super) const PERIOD: usize = 28;
-/// Fewer samples show nothing.
+/// The minimum number of samples for a diagnosis.
 const MIN_SAMPLES: usize = 5;
-/// A lag has grown if it is this many messages above its lowest, and as many as the consumer handles in [`NOISE`].
+/// The lag counts as growing only if it exceeds its minimum by this many messages, and by as many as the consumer handles in [`NOISE`].
 const MIN_GROWTH: u64 = 10;
 const NOISE: Duration = Duration::from_secs(5);

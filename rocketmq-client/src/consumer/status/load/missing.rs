@@ -1,6 +1,6 @@
 //! The messages at brokers that have left the route.
 //!
-//! Name servers forget a dead broker, and its queues then vanish from each lag. Only the consumer that has read them knows what is left there.
+//! Name servers forget a dead broker, and its queues then vanish from all lag figures. Only the consumer that was reading them knows their backlog.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ pub(super) struct KnownBacklogs(BTreeMap<MessageQueue, u64>);
 pub(super) enum BrokerState {
     Serving,
     Failing,
-    /// The route lacks it.
+    /// The broker is not in the route.
     Missing,
 }
 
 impl KnownBacklogs {
-    /// Records the backlogs of the queues that the consumer reads now, and returns the brokers that are missing with one.
+    /// Records the backlogs of the queues being read, and returns the missing brokers that have a backlog.
     pub(super) fn update(
         &mut self,
         observed: &[(MessageQueue, u64)],

@@ -1,4 +1,4 @@
-//! What any kind of consumer can tell about itself at one moment.
+//! A snapshot of a consumer's state, in the same form for all kinds of consumer.
 
 use std::{
     num::NonZeroU32,
@@ -21,15 +21,15 @@ pub(crate) struct Observation {
     /// Whether the rate limit allows no message now.
     pub(crate) is_throttled: bool,
     pub(crate) busy_handlers: usize,
-    /// Zero without a run.
+    /// The total concurrency limit. Zero if no `run` is active.
     pub(crate) max_handlers: usize,
     /// The queues that have unfinished or waiting messages.
     pub(crate) queues: Vec<QueueObservation>,
-    /// What the consumer waits for apart from those queues.
+    /// What the consumer is waiting for, apart from `queues`.
     pub(crate) awaited: Option<Bottleneck>,
-    /// Without the queues whose brokers have left the route.
+    /// The total lag, excluding queues whose brokers have left the route.
     pub(crate) lag: Option<u64>,
-    /// Each queue that is read, with the messages that are known to be left.
+    /// The known backlog of each queue being read.
     pub(crate) backlogs: Vec<(MessageQueue, u64)>,
     pub(crate) outcomes: OutcomeCounts,
 }
@@ -41,16 +41,16 @@ pub(crate) struct QueueObservation {
     pub(crate) lag: u64,
     /// The offset of its first message that has begun and is not finished.
     pub(crate) first_unfinished: Option<i64>,
-    /// How many later offsets have begun without waiting for that one.
+    /// How many later messages have started without waiting for `first_unfinished`.
     pub(crate) overtaken: u64,
-    /// What its next messages wait for, other than a receiver. For an order, also the offset of a message that is part of it.
+    /// What the queue's next messages are waiting for, other than a receiver. If the cause is ordering, also the offset of a message involved.
     pub(crate) wait: Option<(Bottleneck, Option<i64>)>,
 }
 
-/// Counts how the messages of a consumer have ended, whether a handler or the application has settled them.
+/// Counts a consumer's successes and failures, both from handlers and from deliveries that the application settles itself.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
-    /// It synchronises nothing.
+    /// `Relaxed`, because it guards no other memory.
     succeeded: AtomicU64,
     failures: Mutex<Failures>,
 }
@@ -67,7 +67,7 @@ struct Failures {
 pub(crate) struct OutcomeCounts {
     pub(super) succeeded: u64,
     pub(super) failed: u64,
-    /// The failures that were of another message than the one before.
+    /// Like `failed`, but consecutive failures of the same message count once.
     pub(super) failed_messages: u64,
 }
 
