@@ -1,5 +1,4 @@
-//! Guarantees of consumers under seeded schedules of faults. The other modules of this folder belong to
-//! `simulation.rs`.
+//! Consumer guarantees under seeded fault schedules. The other modules in this folder are built by `simulation.rs`.
 
 mod consumer_schedules;
 mod load_shapes;

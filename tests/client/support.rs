@@ -1,4 +1,4 @@
-//! What the tests share: networks in memory, and a model of the brokers.
+//! Shared test support: in-memory networks, and a model of the brokers.
 
 pub(crate) mod group_brokers;
 pub(crate) mod group_network;

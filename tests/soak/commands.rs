@@ -1,4 +1,4 @@
-//! The commands that a service gets from the soak, one on each line of the file `$COMMANDS`.
+//! The soak driver's commands to a service, one per line of the file `$COMMANDS`.
 
 use std::{env, fs, time::Duration};
 

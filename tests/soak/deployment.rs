@@ -32,7 +32,7 @@ pub(crate) struct Deployment {
     pub(crate) cluster: Cluster,
     pub(crate) ledger: Ledger,
     pub(crate) patience: Duration,
-    /// Whether the log of an ended process has a panic, which a process survives in a task.
+    /// Whether an exited process logged a panic. A panic in a task does not stop the process, so only the log shows it.
     pub(crate) has_panicked: bool,
     /// The sends, transactions and requests that the services were told to complete.
     due: usize,
@@ -50,7 +50,7 @@ pub(crate) enum Application {
 }
 
 impl Application {
-    /// The end of the names of its consumers.
+    /// The suffix of the application's consumer names.
     pub(crate) fn name(self) -> String {
         match self {
             Self::LongLived => LONG_LIVED.to_owned(),
@@ -90,7 +90,7 @@ impl Deployment {
         self.set_groups_enabled(true)?;
         self.cluster.create_topic(requests::TOPIC, 2)?;
         (0..2).try_for_each(|broker| self.set_topics(broker, [QUEUES / 2; 2], READ_WRITE))?;
-        // A member keeps a task for each broker at which it has had a queue. So it begins alone, and gets queues at both.
+        // A member keeps a task for each broker at which it has ever owned a queue. Starting it alone gives it queues at both, so its task count is stable.
         self.launch(Application::LongLived)?;
         let has_both = |share: &&usize| **share > QUEUES + RETRY_QUEUES;
         self.wait("groups without queues", |it| Ok(2 - it.ledger.shares.values().filter(has_both).count()))?;
@@ -105,7 +105,7 @@ impl Deployment {
         self.wait("members that have not started", |it| Ok(6 - it.ledger.shares.len()))
     }
 
-    /// Prints `text`, and adds it to the journal with the clock of the applications.
+    /// Prints `text`, and adds it to the journal with a timestamp from the applications' clock.
     pub(crate) fn note(&mut self, text: impl AsRef<str>) {
         self.records.note(text.as_ref());
     }
@@ -120,7 +120,7 @@ impl Deployment {
         self.record(&format!("fault {began} {} {fault}", now()))
     }
 
-    /// Ends all processes, moves their files to the records, and returns the new folder of those files.
+    /// Kills all processes, moves their files into the run's records, and returns the folder that now holds them.
     pub(crate) fn keep(mut self) -> Result<PathBuf> {
         self.processes.clear();
         let folder = self.records.folder.join("processes");
@@ -128,7 +128,7 @@ impl Deployment {
         Ok(folder)
     }
 
-    /// Starts an application, in the place of its previous process.
+    /// Starts an application, replacing its previous process.
     pub(crate) fn launch(&mut self, application: Application) -> Result<()> {
         self.kill(application)?;
         self.launched += 1;
@@ -183,7 +183,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Creates or changes the topics of `broker`. `queues` are for reading and writing; the topic with keys keeps its number.
+    /// Creates or updates the topics of `broker`. `queues` holds the read and write queue counts; the keyed topic's count never changes.
     pub(crate) fn set_topics(&self, broker: usize, queues: [usize; 2], permission: &str) -> Result<()> {
         for (topic, queues) in [(0, queues), (1, queues), (2 + broker, [QUEUES; 2])] {
             let [read, write] = queues.map(|count| count.to_string());
@@ -214,7 +214,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Moves a group to `offset` of queue 0, or without one to the end of all queues.
+    /// Resets a group to `offset` in queue 0 or, with `None`, to the end of all queues.
     pub(crate) fn reset_offset(
         &self,
         broker: usize,
@@ -227,7 +227,7 @@ impl Deployment {
         self.request(broker, INVOKE_BROKER_TO_RESET_OFFSET, &fields, "")
     }
 
-    /// Lets the producers send more within `time`, and returns at once.
+    /// Tells the producers to send `units` more units of messages, spread over `time`. Returns at once.
     pub(crate) fn send(&mut self, units: usize, time: Duration) -> Result<()> {
         self.due += units * UNIT + 2 * units.div_ceil(UNITS_PER_TRANSACTION);
         Ok(self.process(Application::LongLived).tell(&format!("{units} {}", time.as_secs()))?)
@@ -253,7 +253,7 @@ impl Deployment {
         self.wait("unfinished messages", |it| Ok(it.ledger.unfinished()))
     }
 
-    /// What the long-lived service holds over five seconds, once it has a third of the queues of each group.
+    /// Samples the long-lived service's resource use for five seconds, once it owns a third of each group's queues.
     pub(crate) fn measure(&mut self) -> Result<Resources> {
         let shares = [("mixed", 4 * QUEUES), ("keyed", 2 * QUEUES)]
             .map(|(group, queues)| (group, (queues + 2 * RETRY_QUEUES) / 3));
@@ -275,7 +275,7 @@ impl Deployment {
         self.records.add_answered_checks(&mut self.ledger)
     }
 
-    /// Only the groups without an order give messages up.
+    /// Reads the dead letters of the unordered groups. Ordered groups never dead-letter a message.
     pub(crate) fn read_dead_letters(&mut self) -> Result<()> {
         self.wait("missing dead letters", |it| {
             for group in TOPICS[0].1 {
@@ -287,7 +287,7 @@ impl Deployment {
         })
     }
 
-    /// Follows the applications until `count` is zero. Only a lack of progress is an error, so a slow machine just takes longer.
+    /// Reads the applications' output until `count` returns zero. Only a lack of progress is an error, so a slow machine just takes longer.
     fn wait(&mut self, what: &str, count: impl Fn(&mut Self) -> Result<usize>) -> Result<()> {
         let (mut least, mut since) = (usize::MAX, Instant::now());
         loop {
@@ -300,7 +300,7 @@ impl Deployment {
                 left => ensure!(since.elapsed() < self.patience, "no progress with {left} {what}"),
             }
             for (application, process) in &mut self.processes {
-                // The error would have all of its output.
+                // The original error would include the process's entire output.
                 ensure!(process.check_running().is_ok(), "{application:?} has ended");
             }
             sleep(Duration::from_millis(250));
@@ -316,7 +316,7 @@ impl Deployment {
 
 /// The queues of a topic at a broker.
 pub(crate) const QUEUES: usize = 6;
-/// One for each member, so that the size of a share does not depend on its id.
+/// One retry queue per member, so that the size of a member's share does not depend on its id.
 const RETRY_QUEUES: usize = 3;
 pub(crate) const READ: &str = "4";
 pub(crate) const READ_WRITE: &str = "6";

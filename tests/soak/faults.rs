@@ -53,7 +53,7 @@ pub(crate) const TRAFFIC_TIME: Duration = Duration::from_secs(8);
 pub(crate) const PLANTED_LOSS: Step =
     Step { fault: Fault::SkipMessages, target: 1, after: Duration::ZERO, length: Duration::ZERO };
 
-/// The faults of the first tenth, which fill the buffers once. Queues are added only here, since each has tasks.
+/// The faults for the first tenth of the run, which grow the buffers to their peak size. Queues are added only here, because each queue adds tasks.
 pub(crate) fn warm_up(rng: &mut Rng) -> Vec<Step> {
     let faults =
         [Fault::AddQueues, Fault::Cut(Direction::Responses), Fault::FreezeBroker, Fault::DisableGroups];
@@ -82,7 +82,7 @@ pub(crate) fn outage(rng: &mut Rng, length: Duration) -> Step {
 }
 
 impl Step {
-    /// The length exceeds the timeout of a send.
+    /// A step with random timing. The fault always lasts longer than a send's timeout.
     fn new(fault: Fault, target: usize, rng: &mut Rng) -> Self {
         let [after, length] = [500..2_500, 3_500..8_000].map(|range| Duration::from_millis(rng.u64(range)));
         Self { fault, target, after, length }
@@ -178,7 +178,7 @@ impl Step {
         it.record_fault(began, &format!("frozen {}", application.name()))
     }
 
-    /// Cuts twice at an arbitrary byte. The first time connections close while sends can still retry, the second time after their timeout.
+    /// Cuts the stream twice at an arbitrary byte. The first time, connections close while sends can still retry; the second time, they close after the sends have timed out.
     fn cut(self, it: &mut Deployment, direction: Direction) -> Result<()> {
         for silence in [self.length / 10, self.length] {
             let began = now();
@@ -195,7 +195,7 @@ impl Step {
     }
 }
 
-/// Moves each group back in one queue: only a little, since a second delivery would hide a loss.
+/// Rewinds each group in one queue, but only slightly, because a second delivery would hide a lost message.
 fn rewind(it: &mut Deployment, broker: usize) -> Result<()> {
     let (runtime, name_server) = (Runtime::new()?, it.cluster.namesrv().to_string());
     let client = Client::builder().namesrv(&name_server).runtime(runtime.handle().clone()).build()?;

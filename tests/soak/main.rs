@@ -1,7 +1,6 @@
-//! The soak: all kinds of producers and consumers at two brokers with synchronous flush, under seeded faults, an outage and a quiet period.
+//! The soak test: every kind of producer and consumer against two brokers with synchronous flush, under seeded faults, an outage and a quiet period.
 //!
-//! Four processes use the brokers: two of our [`service`], and a Java member in each of the groups `mixed` and `keyed`. They print what they do, and
-//! this process audits that against the store, which Java reads.
+//! Four processes use the brokers: two instances of our [`service`], and one Java member in each of the groups `mixed` and `keyed`. They print what they do, and this process audits their output against the brokers' stores, which a Java program reads.
 
 mod commands;
 mod deployment;
@@ -32,35 +31,35 @@ use self::{
     records::Records,
 };
 
-/// Sends and receives messages at real brokers under faults, and audits each of them. Each run keeps its records in target/soak.
+/// Sends and receives messages against real brokers under faults, and audits every message. Each run keeps its records in target/soak.
 #[derive(Parser)]
 #[command(name = "tests/soak/run")]
 struct Options {
-    /// The messages that get a receipt, rounded up to hundreds. Each kind of fault occurs once per 500,000.
+    /// The number of confirmed messages to send, rounded up to hundreds. Each kind of fault occurs once per 500,000.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     messages: u32,
-    /// Decides the order, targets and lengths of the faults.
+    /// Seeds the order, targets and durations of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// The round trip between our services and the brokers in milliseconds. Java's members connect directly.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(..=200))]
     round_trip_ms: u64,
-    /// The seconds in which nothing is sent, after the faults.
+    /// The length of the quiet period after the faults, in seconds.
     #[arg(long, default_value_t = 630, value_parser = clap::value_parser!(u64).range(..=86_400))]
     quiet: u64,
-    /// The seconds for which a broker stays down in the last fault.
+    /// The length of the final broker outage, in seconds.
     #[arg(long, default_value_t = 130, value_parser = clap::value_parser!(u64).range(..=86_400))]
     outage: u64,
-    /// The most faults between the first tenth and the outage, for a short trial.
+    /// The maximum number of faults between the warm-up and the outage, for a short trial.
     #[arg(long)]
     max_faults: Option<usize>,
-    /// Runs nothing, but audits the messages in the records of an earlier run, and lists its duplicates in bursts.
+    /// Instead of running, audits an earlier run's records and lists its duplicates in bursts.
     #[arg(long, value_name = "FOLDER", exclusive = true)]
     audit: Option<PathBuf>,
     /// Moves a group past unread messages in the first tenth, so that the audit must fail.
     #[arg(long)]
     plant_loss: bool,
-    /// The seconds without progress after which a wait ends. The locks of a killed member last for 60.
+    /// How many seconds without progress fail the run. A killed member's locks last for 60.
     #[arg(long, default_value_t = 240)]
     patience: u64,
     /// Runs a service with this name, name server, address map and database.
@@ -82,7 +81,7 @@ fn main() -> Result<ExitCode> {
     println!("the records are in {}", records.folder.display());
     let mut deployment = Deployment::start(records, Duration::from_secs(options.patience), round_trip)?;
     let resources = soak(&mut deployment, &options);
-    // A run that has stopped early is audited too, which names the messages that it waited for.
+    // A run that stopped early is audited too, so that the report names the messages it was waiting for.
     let resources = resources.inspect_err(|error| deployment.note(format!("stopped: {error:#}"))).ok();
     match audit(&mut deployment, resources) {
         Ok(()) => {
@@ -105,7 +104,7 @@ fn audit_records(folder: &Path) -> Result<ExitCode> {
     Ok(if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The stores take gigabytes, and the records list their messages.
+/// Deletes the brokers' stores. They take gigabytes, and the records already list their messages.
 fn remove_stores(processes: &Path) -> Result<()> {
     for process in fs::read_dir(processes)? {
         let store = process?.path().join("store");
@@ -116,7 +115,7 @@ fn remove_stores(processes: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns what the long-lived service holds after the first tenth, and at the end.
+/// Runs the soak test. Returns the long-lived service's resource use after the first tenth and at the end.
 fn soak(deployment: &mut Deployment, options: &Options) -> Result<[Resources; 2]> {
     let mut rng = Rng::with_seed(options.seed);
     let tenth = options.messages.div_ceil(100) as usize * 10;
@@ -126,7 +125,7 @@ fn soak(deployment: &mut Deployment, options: &Options) -> Result<[Resources; 2]
     phase(deployment, &first, tenth)?;
     let mut previous = deployment.measure()?;
     let mut before = deployment.measure()?;
-    // Tasks that are left from the last fault would hide as many leaked ones.
+    // Tasks left over from the last fault would inflate the baseline, and hide as many leaked tasks.
     while before.tasks < previous.tasks {
         (previous, before) = (before, deployment.measure()?);
     }
@@ -137,7 +136,7 @@ fn soak(deployment: &mut Deployment, options: &Options) -> Result<[Resources; 2]
     phase(deployment, &rest, 9 * tenth - last_units * quota::UNIT)?;
     rest_and_resume(deployment, Duration::from_secs(options.quiet), last_units)?;
     let mut after = deployment.measure()?;
-    // Duplicates may still be on their way, and an unused connection stays for 100 s. A leak outlasts both.
+    // Duplicates may still be in flight, and an idle connection stays open for 100 s. A leak outlasts both.
     for _ in 0..24 {
         if after.has_leaked_since(before) {
             after = deployment.measure()?;
@@ -157,14 +156,14 @@ fn phase(deployment: &mut Deployment, steps: &[Step], messages: usize) -> Result
     deployment.drain()
 }
 
-/// Sends nothing for `quiet`. After that, each role has to work at its first try.
+/// Sends nothing for `quiet`. After that, every role must succeed on its first try.
 fn rest_and_resume(deployment: &mut Deployment, quiet: Duration, units: usize) -> Result<()> {
     deployment.note(format!("quiet for {quiet:?}"));
     sleep(quiet);
     deployment.record("calm")?;
     deployment.note(format!("killing a service with {ORPHANS} open transactions"));
     deployment.orphan_transactions(ORPHANS)?;
-    // Only the idle checker of the long-lived service is left. A send would register it anew, so none comes before the checks.
+    // Only the long-lived service's idle checker is left. A send would re-register it, so nothing is sent until the checks are done.
     deployment.drain()?;
     deployment.send(units, faults::TRAFFIC_TIME)?;
     deployment.wait_for_receipts()?;
@@ -174,7 +173,7 @@ fn rest_and_resume(deployment: &mut Deployment, quiet: Duration, units: usize) -
 
 fn audit(deployment: &mut Deployment, resources: Option<[Resources; 2]>) -> Result<()> {
     if resources.is_none() {
-        // The store is read when nothing is sent any more.
+        // Stop all sends before reading the store.
         deployment.kill(Application::LongLived)?;
     }
     deployment.read_store()?;
@@ -203,7 +202,7 @@ fn audit(deployment: &mut Deployment, resources: Option<[Resources; 2]>) -> Resu
 const ORPHANS: usize = 40;
 const MAX_UNITS_AFTER_QUIET: usize = 1_000;
 const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
-/// Each topic and its groups. The last two have keys, and only one broker each: otherwise a key would move when a broker leaves the route.
+/// Each topic and its groups. The last two topics use keys and have only one broker each, because a key would otherwise move when a broker leaves the route.
 const TOPICS: [(&str, [&str; 2]); 4] = [
     ("mixed-orders", ["mixed", "pop"]),
     ("mixed-refunds", ["mixed", "pop"]),

@@ -1,4 +1,4 @@
-//! The senders of the long-lived service: with `auto_batch`, alone, and in order.
+//! The long-lived service's senders: auto-batched, single and ordered.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ pub(crate) fn spawn(
     tasks: &mut JoinSet<Result<()>>,
 ) -> Result<()> {
     let mut id = 0;
-    // A lost response gives the first kind a second copy, and the other one an `Unknown`.
+    // A lost response causes a second copy with `Allow`, and an `Unknown` error with `Forbid`.
     for duplicates in [Duplicates::Allow, Duplicates::Forbid] {
         let builder = |kind| client.producer(format!("{kind}-{duplicates:?}")).duplicates(duplicates);
         let (plain, batching) =
@@ -71,7 +71,7 @@ impl Sender {
             let mut left = self.quota.take_up_to(24).await?;
             let mut submitted = Vec::new();
             for index in 0..left {
-                // A failure stops a queue at Java for a second.
+                // Failures are rare here, because each one stalls a Java member's queue for a second.
                 let failures = u32::from(self.rng.u32(..5_000) == 0);
                 let ((message, length), turn) = (self.message(failures), format!("{key}/{series}/{index}"));
                 match self.producer.submit(message.with_sharding_key(&key)?).await {
@@ -81,7 +81,7 @@ impl Sender {
                         break;
                     }
                 }
-                // Later messages of the series meet a batch in flight.
+                // Pause sometimes, so that later messages of the series find a batch in flight.
                 if self.rng.u32(..12) == 0 {
                     sleep(Duration::from_millis(1)).await;
                 }
@@ -97,7 +97,7 @@ impl Sender {
         Ok(())
     }
 
-    /// A message as members expect it, and the length of its body. Some handlers take a while, so that later messages finish before them.
+    /// Returns a message in the format that members expect, and its body length. Some handlers are slow, so that later messages finish first.
     fn message(&mut self, failures: u32) -> (Message, usize) {
         let millis = if self.rng.u32(..200) == 0 { 20 } else { 0 };
         let most = if self.rng.u32(..500) == 0 { 32 << 10 } else { 128 };

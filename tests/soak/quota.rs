@@ -13,14 +13,14 @@ use crate::commands::Commands;
 /// The quota of each role.
 #[derive(Default)]
 pub(crate) struct Quotas {
-    /// One for each of the [`SHARES`].
+    /// One quota for each entry of [`SHARES`].
     pub(crate) sends: [Arc<Quota>; 3],
     pub(crate) transactions: Arc<Quota>,
     pub(crate) requests: Arc<Quota>,
 }
 
 impl Quotas {
-    /// Follows the commands `<units> <seconds>`. Each spreads that many [`UNIT`]s over that time, so that every fault meets traffic.
+    /// Executes commands of the form `<units> <seconds>`. Each spreads that many [`UNIT`]s over that time, so that every fault hits live traffic.
     pub(crate) async fn follow_commands(self) -> Result<()> {
         let mut commands = Commands::default();
         loop {
@@ -46,7 +46,7 @@ impl Quotas {
 /// The operations that the tasks of one role may still begin.
 pub(crate) struct Quota {
     left: Semaphore,
-    /// Tasks that take several operations wait one at a time, or each would get a single one.
+    /// Serialises the tasks that take several permits. Otherwise each would get only one.
     turn: Mutex<()>,
 }
 
@@ -62,14 +62,14 @@ impl Quota {
         Ok(())
     }
 
-    /// Waits for one operation, and returns how many it has taken.
+    /// Waits for at least one permit, takes up to `most`, and returns how many it took.
     pub(crate) async fn take_up_to(&self, most: usize) -> Result<usize> {
         let _turn = self.turn.lock().await;
         self.take().await?;
         Ok(1 + self.left.forget_permits(most - 1))
     }
 
-    /// Allows others in the place of `failed` operations, after a pause.
+    /// Returns the permits of `failed` operations, after a backoff.
     pub(crate) async fn give_back(&self, failed: usize) {
         if failed > 0 {
             sleep(Duration::from_millis(500)).await;
@@ -78,8 +78,8 @@ impl Quota {
     }
 }
 
-/// The messages of a unit that are sent with `auto_batch`, alone, and in order.
+/// How many messages of a unit are auto-batched, sent singly, and sent in order.
 const SHARES: [usize; 3] = [5, 1, 4];
 pub(crate) const UNIT: usize = SHARES[0] + SHARES[1] + SHARES[2];
-/// There are as many requests as transactions.
+/// One transaction and one request are made per this many units.
 pub(crate) const UNITS_PER_TRANSACTION: usize = 20;

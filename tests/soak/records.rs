@@ -1,9 +1,9 @@
-//! The files of a run that let a finding be traced afterwards. They are written as the run goes.
+//! The files that a run writes continuously, so that a finding can be traced afterwards.
 //!
 //! | in the folder | content |
 //! |---|---|
-//! | `journal` | what the soak prints, with the clock of the applications |
-//! | `records` | each line that the [`Ledger`] has got |
+//! | `journal` | the soak driver's output, with timestamps from the applications' clock |
+//! | `records` | every line passed to the [`Ledger`] |
 //! | `<broker>.log` | the warnings of a broker |
 //! | `decisions` | the database of the transactions |
 //! | `processes` | at the end: the output and the log of each process, and after a failure the stores |
@@ -51,13 +51,13 @@ impl Records {
         self.folder.join(format!("{broker}.log"))
     }
 
-    /// Adds the checks that were answered with a commit. Only the brokers' logs have those that a producer answers from its memory.
+    /// Records the transaction checks that resulted in a commit. They are read from the brokers' logs, because a producer that remembers the outcome responds without calling its checker.
     pub(crate) fn add_answered_checks(&mut self, ledger: &mut Ledger) -> Result<()> {
         for broker in BROKERS {
             let log = fs::read(self.broker_log(broker))?;
             for line in String::from_utf8_lossy(&log).lines() {
                 let field = |name| line.split([' ', ',']).find_map(|word| word.strip_prefix(name));
-                // 8 stands for a commit. The broker stores the message anew for each check, so the offset tells checks apart.
+                // 8 means commit. The broker stores the half message again for each check, so the offset distinguishes checks.
                 if line.contains("commitOrRollback=8, fromTransactionCheck=true")
                     && let Some((id, offset)) = field("msgId=").zip(field("tranStateTableOffset="))
                 {

@@ -1,4 +1,4 @@
-//! Request and reply. The long-lived service asks, and both services reply with the body of the request.
+//! Request and reply. The long-lived service sends requests, and both services reply by echoing the body.
 
 use std::{num::NonZeroUsize, sync::Arc};
 
@@ -7,7 +7,7 @@ use rocketmq_client::{Client, HandlerError, Message, MessageFilter, Producer, Qu
 
 use crate::quota::Quota;
 
-/// Makes one request after the other, each with a body that no other request has.
+/// Sends requests one at a time, each with a unique body.
 pub(crate) async fn ask(producer: Producer, quota: Arc<Quota>, task: u64) -> Result<()> {
     for number in 0_u64.. {
         quota.take().await?;
@@ -32,7 +32,7 @@ pub(crate) async fn reply(client: Client) -> Result<()> {
     let replies = member.run(CONCURRENCY, |request| {
         let producer = producer.clone();
         async move {
-            // A retry would come after the deadline of the request.
+            // Do not fail the handler: a redelivery would come after the request's deadline.
             if let Err(error) = producer.reply(&request, request.body().clone()).await {
                 tracing::info!(%error, "a reply has failed");
             }

@@ -1,4 +1,4 @@
-//! An application with one client, which has producers and consumers of all kinds. It prints what it does and remembers none of it, so its memory is the client's.
+//! An application that runs every kind of producer and consumer on one client. It prints what it does and retains nothing, so its memory use reflects only the client.
 
 use std::{alloc::System, fs, io, num::NonZeroUsize, path::Path, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
 use crate::{SHARED_GROUPS, TOPICS, producers, quota::Quotas, requests, transactions::Transactions};
 
-/// The service that makes the traffic, is never restarted, and is measured.
+/// The service that generates the traffic, is never restarted, and is measured for leaks.
 pub(crate) const LONG_LIVED: &str = "long-lived";
 /// The service that is killed and redeployed.
 pub(crate) const REPLACED: &str = "replaced";
@@ -96,5 +96,5 @@ async fn print_resources() -> Result<()> {
     }
 }
 
-/// Each ack waits for a flush.
+/// This is high because each ack waits for a disk flush.
 const POP_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(128).expect("not zero");

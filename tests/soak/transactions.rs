@@ -1,4 +1,4 @@
-//! The transactions of a service. Their decisions are files in a folder, which stands for the database that all checkers of the group share.
+//! A service's transactions. Their decisions are stored as files in a folder, which models the database that all of the group's checkers share.
 
 use std::{fs, future, mem, path::Path, sync::Arc, time::Duration};
 
@@ -19,11 +19,11 @@ pub(crate) struct Transactions {
 /// What the service does with a transaction once the decision is in the database.
 #[derive(Clone, Copy, Debug)]
 enum Handling {
-    /// It tells the broker.
+    /// Sends the decision to the broker.
     Ended,
-    /// It leaves the transaction to a checker.
+    /// Leaves the transaction to a checker.
     Dropped,
-    /// It keeps the transaction open until the process is killed.
+    /// Keeps the transaction open until the process is killed.
     Orphaned,
 }
 
@@ -37,7 +37,7 @@ impl Transactions {
         Ok(Self { producer: producer.build()?, database: database.into() })
     }
 
-    /// Registers the checker. A name server that has just restarted does not know the topic yet.
+    /// Registers the checker. It retries, because a name server that has just restarted does not know the topic yet.
     pub(crate) async fn start(&self) {
         while let Err(error) = self.producer.start().await {
             tracing::info!(%error, "the checker has not started");
@@ -45,7 +45,7 @@ impl Transactions {
         }
     }
 
-    /// Makes one transaction after the other. It rolls a quarter back, and leaves a tenth to the checkers.
+    /// Runs transactions one at a time. A quarter are rolled back, and a tenth are left to the checkers.
     pub(crate) async fn run(self, quota: Arc<Quota>, mut rng: Rng) -> Result<()> {
         loop {
             quota.take().await?;
@@ -69,7 +69,7 @@ impl Transactions {
         }
     }
 
-    /// Returns whether the transaction has begun. Otherwise the decision is a rollback, since a broker may have the message.
+    /// Runs one transaction, and returns whether it began. If it did not, a rollback is recorded, because a broker may still have stored the half message.
     async fn transact(&self, decision: TransactionState, handling: Handling) -> Result<bool> {
         let print = |id: &str, copies: usize, outcome: &str| {
             println!("sent {id} {TOPIC} {} {copies} - transaction {outcome}", BODY.len());
@@ -87,7 +87,7 @@ impl Transactions {
         let copies = max_copies(&Ok(transaction.receipt().clone()));
         self.decide(&id, decision)?;
         match handling {
-            // The decision stands after an error, and the broker will ask for it.
+            // Errors are ignored: the decision is in the database, and the broker will check for it.
             Handling::Ended if decision == TransactionState::Commit => drop(transaction.commit().await),
             Handling::Ended => drop(transaction.rollback().await),
             Handling::Dropped => drop(transaction),

@@ -53,7 +53,7 @@ impl AnyConsumer {
         dispatch!(self, consumer => consumer.status())
     }
 
-    /// The queues of a member of a group. The other kinds have none.
+    /// The queues assigned to a group member. Empty for the other kinds of consumer.
     pub fn assignment(&self) -> Vec<MessageQueue> {
         if let Self::Group(consumer) = self { consumer.assignment() } else { Vec::new() }
     }

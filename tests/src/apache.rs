@@ -1,7 +1,7 @@
 //! Apache RocketMQ on loopback: fetched with Maven, started with an empty store, read with its Java consumer, and
 //! stopped after the test.
 //!
-//! The harness has a small client of its own and does not use the tested crates.
+//! The harness uses its own minimal client rather than the crates under test.
 
 mod cache;
 mod cluster;

@@ -1,4 +1,4 @@
-//! The rules by which runs at real brokers are judged, and the [`Ledger`] that applies them to the output of the soak.
+//! The audit rules for runs against real brokers, and the [`Ledger`] that applies them to the soak test's output.
 
 mod bursts;
 mod calls;
@@ -19,13 +19,13 @@ pub use self::{findings::Findings, ledger::Ledger, resources::Resources};
 pub enum Finding {
     /// A message is not stored where its receipt says.
     NotStored,
-    /// A group has not got a stored message.
+    /// A group never received a stored message.
     NeverDelivered,
-    /// A failed message was neither handled later, nor is it a dead letter.
+    /// A failed message was neither handled later nor dead-lettered.
     LostAfterFailure,
-    /// No handler has failed a dead letter.
+    /// A message was dead-lettered although no handler failed it.
     DeadWithoutFailure,
-    /// A message has more copies than its send and its attempts admit.
+    /// More copies of a message are stored than its send's result and attempts allow.
     WrongCertainty,
     /// A message was stored before an earlier one of its key, or has overtaken a failed one.
     StoredOutOfOrder,
@@ -39,17 +39,17 @@ pub enum Finding {
     RollbackDelivered,
     /// No checker was asked about a transaction that was left open.
     NeverChecked,
-    /// A request has got a reply that is not its own.
+    /// A request received another request's reply.
     WrongReply,
     /// A send, a transaction or a request has failed while brokers and network were healthy.
     FailedWithoutFault,
     /// A group has handled a message again, and no fault or hand-over explains that.
     DuplicateWithoutCause,
-    /// A process holds more at the end than before.
+    /// A process uses more resources at the end than at the baseline.
     Leak,
 }
 
-/// Judges what a group did with a message. Duplicates are allowed.
+/// Checks what a group did with a message. Duplicates are allowed.
 #[must_use]
 pub fn check_delivery(is_handled: bool, has_failed: bool, is_dead: bool) -> Option<Finding> {
     match (is_handled, has_failed, is_dead) {
@@ -60,7 +60,7 @@ pub fn check_delivery(is_handled: bool, has_failed: bool, is_dead: bool) -> Opti
     }
 }
 
-/// The most copies that a send with this result can have stored.
+/// The maximum number of copies that a send with this result can have stored.
 #[must_use]
 pub fn max_copies(result: &Result<SendReceipt, SendError>) -> usize {
     let attempts = match result {
@@ -68,6 +68,6 @@ pub fn max_copies(result: &Result<SendReceipt, SendError>) -> usize {
         Err(error) if error.certainty() == Certainty::Unknown => error.attempts(),
         Err(_) => return 0,
     };
-    // Attempts that run side by side can both be confirmed.
+    // A hedged request and the original attempt can both be confirmed.
     attempts.iter().filter(|attempt| matches!(attempt.certainty(), None | Some(Certainty::Unknown))).count()
 }

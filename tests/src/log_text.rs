@@ -39,7 +39,7 @@ impl MakeWriter<'_> for LogText {
     }
 }
 
-/// The report of the program `rmq` about `log`, in the format `output`. Panics if the program fails.
+/// Runs `rmq explain` on `log`, and returns its report in the `output` format. Panics if the program fails.
 #[must_use]
 pub fn explain(output: &str, log: &str) -> String {
     let mut command = Command::new(crate::rmq::program());

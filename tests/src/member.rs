@@ -3,7 +3,7 @@
 //! All members subscribe to `<group>-orders` with `paid || sent` and to `<group>-refunds` with `open`. Concurrent ones make three attempts. A body
 //! begins with four numbers: a key, the milliseconds that the handler takes, how many attempts fail, and the delay level of the retry.
 //!
-//! Each line that a member prints has the time in microseconds since 1970, its name, and one of:
+//! Each printed line consists of the time in microseconds since the Unix epoch, the member's name, and one of:
 //!
 //! - `owns <topic>/<queue>@<broker>...`
 //! - `handled` or `failed`, with message id, topic, attempt, the time at which the handler began, and the broker, queue and
@@ -30,7 +30,7 @@ use tokio::{
 ///
 /// # Panics
 ///
-/// If `mode` is not `Concurrent`, `Ordered` or `ByKey`, or at a permanent error.
+/// If `mode` is not `Concurrent`, `Ordered` or `ByKey`, or if the consumer fails permanently.
 pub async fn run(client: &Client, group: &str, mode: &str, name: &str) -> GroupShutdownReport {
     let member = client
         .group_consumer(group)
@@ -81,7 +81,7 @@ async fn print_assignments_until_terminated(member: &GroupConsumer, name: &str) 
 ///
 /// # Errors
 ///
-/// In the attempts that are to fail.
+/// On the attempts that the body asks to fail.
 pub async fn handle(name: String, message: ReceivedMessage) -> Result<(), HandlerError> {
     let (began, attempt, [_, millis, failures, delay_level]) = (now(), message.attempt(), fields(&message));
     if millis > 0 {
@@ -96,7 +96,7 @@ pub async fn handle(name: String, message: ReceivedMessage) -> Result<(), Handle
     result
 }
 
-/// Prints the line of a handler that ends now.
+/// Prints the line for a handler call that has just finished.
 pub fn print_call(name: &str, outcome: &str, message: &ReceivedMessage, began: u128) {
     let (id, topic, attempt) = (message.message_id(), message.topic(), message.attempt());
     let queue = message.queue();
@@ -115,7 +115,7 @@ fn fields(message: &ReceivedMessage) -> [u32; 4] {
     std::array::from_fn(|_| fields.next().and_then(|field| field.parse().ok()).expect("four numbers"))
 }
 
-/// The attempts of a concurrent member.
+/// A concurrent member's attempt limit.
 pub const MAX_ATTEMPTS: u32 = 3;
-/// As Java's default.
+/// The same as Java's default.
 const CONCURRENCY: NonZeroUsize = NonZeroUsize::new(20).expect("not zero");

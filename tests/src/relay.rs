@@ -1,5 +1,4 @@
-//! A TCP relay that stands for the network between clients and a broker: it delays both directions, and can lose bytes and count requests.
-//! With a [`FrameFilter`], it decides on each frame.
+//! A TCP relay that models the network between clients and a broker. It delays both directions, and can drop bytes and count requests. A [`FrameFilter`] can control each frame individually.
 
 mod frames;
 
@@ -43,8 +42,7 @@ pub enum Direction {
 }
 
 impl Relay {
-    /// The address of the relay of `broker`: its port at another loopback address, where no outgoing connection takes it while the
-    /// relay is closed.
+    /// The relay address for `broker`: the same port on another loopback address, where no outgoing connection can take it while the relay is closed.
     #[must_use]
     pub fn address(broker: SocketAddr) -> SocketAddr {
         (IP, broker.port()).into()
@@ -74,7 +72,7 @@ impl Relay {
         Self::listen((ip, server.port()).into(), server, round_trip, Some(filter))
     }
 
-    /// The same at any `address`, without a delay. The proxy and version 4 take their port on all addresses.
+    /// Opens a filtered relay at any `address`, without a delay. This is needed for the proxy and version 4, which bind their port on all addresses.
     ///
     /// # Errors
     ///
@@ -95,7 +93,7 @@ impl Relay {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address)?;
         if let Some(bytes) = filter.as_ref().and_then(|filter| filter.receive_buffer()) {
-            // Connections inherit the size. An accepted one has already offered its window.
+            // Set the size on the listener, from which connections inherit it. An accepted connection has already advertised its window.
             SockRef::from(&listener).set_recv_buffer_size(bytes)?;
         }
         let shared = Arc::new(RelayShared {
@@ -133,7 +131,7 @@ impl Relay {
         self.take_counts(|(_, code)| code)
     }
 
-    /// The same by the consumer group that their connection has named last. The name is empty if it has named none.
+    /// The counted requests since the last call, by the consumer group that their connection last named. The name is empty if the connection has named no group.
     #[must_use]
     pub fn take_request_counts_by_group(&self) -> BTreeMap<String, u64> {
         self.take_counts(|(group, _)| group)
@@ -158,7 +156,7 @@ impl Drop for Relay {
     fn drop(&mut self) {
         let connections = self.shared.connections().take().unwrap_or_default();
         connections.iter().filter_map(Weak::upgrade).for_each(|sockets| close(&sockets));
-        // A connection wakes the acceptor. The address is free when that thread has ended.
+        // Connect once to wake the acceptor. The address is free when its thread has exited.
         if let (Ok(_waker), Some(acceptor)) = (TcpStream::connect(self.address), self.acceptor.take()) {
             _ = acceptor.join();
         }
@@ -276,7 +274,7 @@ fn write_when_due(chunks: &Receiver<Chunk>, socket: &TcpStream) -> io::Result<()
     socket.shutdown(Shutdown::Write)
 }
 
-/// Also wakes the threads that wait for the sockets.
+/// Shuts both sockets down, which also wakes the threads that are blocked on them.
 fn close(sockets: &Sockets) {
     for socket in sockets {
         // It fails if the peer has closed the connection already.
@@ -287,7 +285,7 @@ fn close(sockets: &Sockets) {
 /// The address at which relays without a filter listen.
 pub(crate) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const READ_BYTES: usize = 256 << 10;
-/// The reads that wait in one direction. Far more than arrive within a delay, so only a peer that stops reading stops the other.
+/// The maximum number of queued reads per direction. Far fewer arrive within one delay, so only a peer that stops reading causes backpressure.
 const MAX_CHUNKS: usize = 4_096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The program `rmq`, for the suites of this package.
+//! Locates the `rmq` binary for this package's suites.
 //!
 //! Cargo builds a program only for the tests of its own package. So after `cargo test --test client`, the
 //! `rmq` in the target folder can be missing or outdated.
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// The path of an `rmq` that is built from the current source, or the path in the variable `RMQ_UNDER_TEST`.
 ///
-/// The first call asks cargo, which has nothing to do after a plain `cargo test`. Panics if the build fails.
+/// The first call runs cargo, which has nothing to rebuild after a plain `cargo test`. Panics if the build fails.
 pub fn program() -> &'static str {
     static PROGRAM: LazyLock<String> =
         LazyLock::new(|| env::var("RMQ_UNDER_TEST").unwrap_or_else(|_| build()));

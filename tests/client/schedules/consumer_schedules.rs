@@ -1,4 +1,4 @@
-//! Guarantees of a consumer for any behaviour of its brokers and its application.
+//! Property tests: a POP consumer keeps its guarantees however its brokers and its application behave.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +20,12 @@ use crate::support::{
     sweep,
 };
 
-/// The behaviour of a broker towards one request for messages.
+/// How a broker responds to one POP request.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     /// Delivers up to this number of records after a delay, each with this number of messages.
     Deliver(Duration, i64, i64),
-    /// Has no message within the poll time.
+    /// Holds the long poll until it expires without a message.
     Hold,
     Silence,
     Refuse,
@@ -48,9 +48,9 @@ fn act() -> impl Strategy<Value = Act> {
 #[derive(Clone, Debug)]
 struct Application {
     window: usize,
-    /// How long it waits for each message, and then works, in milliseconds. Repeated.
+    /// Pairs of a receive timeout and a processing time, in milliseconds. The application cycles through them.
     patience: Vec<(u64, u64)>,
-    /// When it ends, and how.
+    /// When and how the application stops the consumer.
     end: (Duration, End),
     /// When broker a moves to another address.
     move_after: Duration,
@@ -60,7 +60,7 @@ struct Application {
 enum End {
     Close,
     Drop,
-    /// A shutdown within this bound.
+    /// A shutdown with this timeout.
     Shutdown(Duration),
 }
 
@@ -78,7 +78,7 @@ fn application() -> impl Strategy<Value = Application> {
     })
 }
 
-/// A request for messages.
+/// A POP request.
 #[derive(Debug)]
 struct Poll {
     address: &'static str,
@@ -92,20 +92,20 @@ struct Poll {
     may_be_lost: bool,
 }
 
-/// All requests for messages, and the messages that were handed out.
+/// All POP requests, and the messages that were delivered to the application.
 #[derive(Debug, Default)]
 struct Ledger {
     polls: Vec<Poll>,
     next_offset: i64,
     handed_out: BTreeSet<i64>,
-    /// Requests for more messages than there was room for.
+    /// The requests that asked for more messages than the buffer had capacity for.
     excess: Vec<String>,
 }
 
 impl Ledger {
-    /// The number of messages that the client has requested or buffered at `now`. A response of this millisecond may not have arrived.
+    /// The number of messages that the client has requested or buffered at `now`. A response sent in this millisecond may still be in transit.
     fn taken(&self, now: Instant) -> usize {
-        // Messages that were lost with their connection would count for ever.
+        // Messages that were lost with their connection would otherwise count as buffered forever.
         let arrived = self.polls.iter().filter(|poll| !poll.may_be_lost);
         let taken = arrived.map(|poll| match poll.answer_at {
             Some(at) if at <= now + MS && at < poll.end_at => {
@@ -119,7 +119,7 @@ impl Ledger {
         taken.sum()
     }
 
-    /// Ends the connections of the broker at `address`.
+    /// Closes the connections of the broker at `address`.
     fn cut(&mut self, address: &str, now: Instant) {
         for poll in self.polls.iter_mut().filter(|poll| poll.address == address) {
             if poll.answer_at.is_none_or(|at| at > now + MS) {
@@ -155,7 +155,7 @@ impl Ledger {
         };
         let requested = usize::try_from(requested).expect("a positive number");
         let taken = self.taken(now);
-        // With less room than brokers, the other one may hold a request for one further message.
+        // If the buffer has fewer slots than there are brokers, the other broker may hold a request for one extra message.
         if requested + taken > window + usize::from(window < 2) {
             self.excess.push(format!("{requested} requested in addition to {taken}"));
         }
@@ -193,7 +193,7 @@ impl Cluster {
             }
             CHANGE_TIME => Reply::ChangedTime(1_700_000_001_000),
             ACK => answer(0, ""),
-            // So that each ack has a request of its own.
+            // Refusing batch acks makes the consumer send one request per ack.
             BATCH_ACK => answer(3, "request type 200151 not supported"),
             _ => STORED,
         })
@@ -209,7 +209,7 @@ async fn consume(
 ) -> BTreeMap<String, Vec<i64>> {
     let mut received: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (patience, work) in application.patience.iter().cycle() {
-        // An application that polls without any patience still lets time pass.
+        // Simulated time must advance even if the receive timeout is zero, hence the sleep after a timeout.
         let patience = Duration::from_millis(*patience);
         match timeout(patience, consumer.receive()).await {
             Ok(Ok(delivery)) => {
@@ -229,7 +229,7 @@ async fn consume(
     received
 }
 
-/// Runs an application until its end, and checks what has become of each message.
+/// Runs an application until it stops, and checks what happened to each message.
 async fn run(application: Application, acts: Vec<Act>) -> Result<(), TestCaseError> {
     let Application { window, move_after, end: (end, way), .. } = application;
     let network = Network::default();
@@ -275,8 +275,7 @@ async fn run(application: Application, acts: Vec<Act>) -> Result<(), TestCaseErr
     check_records(&ledger, &brokers, has_cuts)
 }
 
-/// Checks that each delivered record was acked if all of its messages were handed out, and else returned. A batch is acked in any case, and
-/// its other messages are copied.
+/// Checks that each delivered record was acked if the application received all its messages, and was returned otherwise. A batch record is always acked, and its undelivered messages are copied.
 fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Result<(), TestCaseError> {
     let settled = |code| -> Vec<i64> {
         let requests = brokers.iter().flat_map(|broker| broker.seen(code));
@@ -300,7 +299,7 @@ fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Resul
             };
             let count = |settled: &[i64]| settled.iter().filter(|offset| **offset == record).count();
             let (acks, returns) = (count(&acked), count(&returned));
-            // A request whose response is cut off is repeated.
+            // A request whose response is cut off is retried.
             let counted = if has_cuts { (acks.min(1), returns.min(1)) } else { (acks, returns) };
             let is_lost = *may_be_lost && counted == (0, 0);
             prop_assert!(is_lost || counted == expected, "record {record}: {counted:?}, not {expected:?}");

@@ -1,11 +1,8 @@
-//! One simulation of clients, brokers and operators in paused time. `docs/maintainers/simulation.md` defines the invariants I25 to I31, and the
-//! bounds that hold in any of its schedules.
+//! A deterministic simulation of clients, brokers and operators in paused time. `docs/maintainers/simulation.md` defines the invariants and bounds that every schedule must satisfy.
 //!
-//! A seed becomes the steps of a [`schedule`]. The [`simulation`] applies them to the model of the brokers and to each [`process`]. Its
-//! [`producers`], and the [`application`] behind its [`consumers`], tell the [`judge`] what they see.
+//! A seed generates the steps of a [`schedule`]. The [`simulation`] applies them to the broker model and to each [`process`]. A process's [`producers`], and the [`application`] behind its [`consumers`], report what they observe to the invariant checker in [`judge`].
 //!
-//! A seed gives the same [`history`] in each run, and a failure prints the command to [`replay`] it.
-//! `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds of the random schedules, and `HOURS` the time that a service runs.
+//! A seed always produces the same [`history`], and a failure prints the command to [`replay`] it. Set `SEEDS=17` or `SEEDS=0..500` to choose the seeds of the random schedules, and `HOURS` to choose a service's simulated running time.
 
 mod application;
 mod consumers;
@@ -37,12 +34,12 @@ use crate::support::{
     values::{HOUR, MINUTE, SECOND},
 };
 
-/// Two in five of the schedules are graceful.
+/// Runs the members profile. Two in five schedules are graceful: they contain no crashes or failed requests.
 fn check_members(kind: Kind) {
     check(seeds(MEMBER_SCHEDULES).map(|seed| Schedule::of_members(kind, seed, seed % 5 < 2)));
 }
 
-/// Runs the seeds whose service has this number of `processes`, by default for `span`.
+/// Runs the seeds whose service has this number of `processes`, for `span` unless `HOURS` is set.
 fn check_service(processes: u64, span: Duration) {
     let span =
         env::var("HOURS").map_or(span, |hours| hours.parse::<u32>().expect("HOURS is a number") * HOUR);
@@ -90,7 +87,7 @@ fn pop_consumers_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pop);
 }
 
-/// The steps of resets and elections read the offsets as unordered consumers keep them at brokers.
+/// Omits resets and elections, because those steps assume that offsets are kept at the brokers as unordered consumers keep them.
 fn check_seeds_without_operators(kind: Kind) {
     check(seeds(SCHEDULES).map(|seed| {
         let mut hazards = Hazard::of(seed);
@@ -242,7 +239,7 @@ fn the_judge_finds_planted_faults_in_each_kind_of_consumer() {
         (Defect::OneHandler, Step::Hang, Violation::HeldUp),
         (Defect::SharedHandlers, Step::Neighbour, Violation::Neighbour),
     ] {
-        // The application of a pull consumer makes no dead letters, and an ordered queue has to wait.
+        // A pull consumer creates no dead letters, and an ordered queue legitimately waits for a hung handler.
         let is_possible = |kind: &Kind| {
             !matches!(
                 (defect, kind),
@@ -370,7 +367,7 @@ fn the_locks_of_an_ordered_member_make_no_dead_letter_in_any_schedule() {
     }));
 }
 
-/// Members whose commits at broker a are dropped hand over their queues, just after `fault`.
+/// Provokes a duplicate: broker a discards commits, and the members hand over their queues just after `fault`.
 fn planted_duplicate_after(fault: ServiceStep) -> (Schedule, Outcome) {
     let steps = [
         Step::Send(40),
@@ -417,7 +414,7 @@ fn a_failure_has_its_command_and_the_history_of_its_message() {
     );
 }
 
-/// The second member never saw the crashed one, so it cannot break its locks. They expire after a minute.
+/// The second member never saw the crashed member, so it cannot break that member's locks. They expire after a minute.
 #[test]
 fn a_hand_over_soon_after_the_locks_of_a_crashed_member_have_expired_repeats_nothing() {
     check((57..66).map(|seconds| {
@@ -464,7 +461,7 @@ fn the_judge_finds_planted_faults_in_a_service() {
     assert_found_in_service(Defect::Polling, &[Step::Sleep(MINUTE)], Violation::Cost);
 }
 
-/// Each census takes a simulated hour, and only schedules of a day or more have one.
+/// A census (a measurement of resource use) takes a simulated hour, so only schedules of a day or more include one.
 #[test]
 #[ignore = "slow: tests/week has it"]
 fn the_census_finds_a_planted_leak_in_a_service() {
@@ -472,7 +469,7 @@ fn the_census_finds_a_planted_leak_in_a_service() {
     assert_found_in_service(Defect::LeakedProducers, &steps, Violation::Growth);
 }
 
-/// For each order of a group.
+/// The default number of seeds per ordering mode.
 const MEMBER_SCHEDULES: u64 = 15;
-/// For each kind of consumer.
+/// The default number of seeds per kind of consumer.
 const SCHEDULES: u64 = 8;

@@ -1,7 +1,6 @@
-//! The shapes of the benchmark's grid, in paused time. Code takes no time here, so the bounds are counts and round trips.
+//! The benchmark grid's workloads, in paused time. Code takes no simulated time, so the bounds are on request counts and round trips.
 //!
-//! They are the musts of the grid, beside what Java's push consumer does by its design: it has one pull of 32 messages in flight for each
-//! queue, and commits each queue every 5 s.
+//! The bounds are the grid's thresholds, relative to the design of Java's push consumer, which keeps one pull of 32 messages in flight per queue and commits each queue every 5 s.
 
 mod cell;
 
@@ -17,7 +16,7 @@ use crate::support::{
     values::{GRID_QUEUES, MINUTE, SECOND, SMALLEST_BUFFER, queue},
 };
 
-/// For each message of steady traffic.
+/// The requests that Java's push consumer sends per message under steady traffic.
 fn requests_of_java(queues: u32) -> f64 {
     1.0 + f64::from(queues) / 5.0 / f64::from(RATE)
 }
@@ -75,7 +74,7 @@ async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, true).await;
 }
 
-/// Only queues that have had a message check whether their topic was created again, so the first seconds do not show that cost.
+/// A queue checks for a recreated topic only after it has received a message, so the first seconds do not show that cost.
 #[tokio::test(start_paused = true)]
 async fn lasting_traffic_in_a_new_topic_needs_few_requests_beside_pulls_and_commits() {
     let running = Cell::new(Kind::Group, 64).start().await;
@@ -185,12 +184,12 @@ async fn no_queue_pauses_for_long_when_the_proxy_drops_responses() {
     store_backlog_beside_quiet_queues(&running).await;
     running.drained().await;
     let pause = running.longest_pause();
-    // The goal is 2 s, which most runs meet. Without a repeat, a pull would wait for 10 s or more.
+    // Most runs stay under 2 s. If the pull were not resent, it would wait for 10 s or more.
     assert!(pause < 9 * SECOND, "{pause:?} in {:?}", began.elapsed());
     assert!(logged(&log, "write.buffer.high.water.mark"));
 }
 
-/// Each proxy names itself in its routes, so a member would leave its group at the other one.
+/// Each proxy names itself in its routes, so a member that switched proxies would leave its group at the first one.
 #[tokio::test(start_paused = true)]
 async fn a_member_stays_with_its_proxy_when_others_join() {
     let cluster = Cluster::with(8, 0);

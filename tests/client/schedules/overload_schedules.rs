@@ -1,8 +1,6 @@
-//! One producer under an open-loop load, while its cluster is slow, full or frozen, or its own process stalls.
+//! One producer under an open-loop load, while its cluster is slow, overloaded or frozen, or its own process stalls.
 //!
-//! A seed becomes a [`schedule`] with one trouble. The [`simulation`] runs the [`load`] and the model of the brokers on two [`machines`]. The
-//! results of the calls and the requests that the brokers got become [`records`], in which the [`judge`] looks for violations.
-//! `docs/maintainers/simulation.md` has the rules. `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds.
+//! A seed generates a [`schedule`] with one fault. The [`simulation`] runs the [`load`] and the broker model on two [`machines`]. The calls' results and the requests that the brokers received become [`records`], which the invariant checker in [`judge`] examines. `docs/maintainers/simulation.md` lists the rules. Set `SEEDS=17` or `SEEDS=0..500` to choose the seeds.
 
 mod judge;
 mod load;
@@ -24,7 +22,7 @@ use self::{
 use super::delivery_schedules::{replay_command, seeds};
 use crate::support::{network::MS, values::SECOND};
 
-/// Runs all schedules, and then panics with a report of each one that has failed.
+/// Runs all schedules, then panics with a report of every failed schedule.
 fn check(schedules: impl IntoIterator<Item = Schedule>) {
     let mut failures = Vec::new();
     for schedule in schedules {

@@ -1,5 +1,4 @@
-//! Several pulls of a queue in flight, while responses are short, overlap, overtake each other or are lost, and while the queue is moved,
-//! paused or handed over. Each message has to come once and in order. `SEEDS` in the environment chooses the seeds.
+//! Pipelined pulls of one queue, while responses are short, overlap, arrive out of order or are lost, and while the queue is repositioned, paused or handed over. Each message must be delivered exactly once and in order. Set `SEEDS` to choose the seeds.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +25,7 @@ enum Event {
     Busy,
     StoredReset,
     Pause,
-    /// A seek of a pull consumer, and a hand-over in a group.
+    /// A seek for a pull consumer, or a hand-over for a group.
     Move,
 }
 
@@ -34,12 +33,12 @@ impl Event {
     const ALL: [Self; 5] = [Self::LostResponse, Self::Busy, Self::StoredReset, Self::Pause, Self::Move];
 }
 
-/// The one queue, as the applications of all members have seen it.
+/// The invariant checker: tracks the single queue across all members' deliveries.
 #[derive(Debug, Default)]
 struct Judge {
     responses: PullResponses,
     next: usize,
-    /// The offset of a reset that has not been followed.
+    /// The target offset of a reset that has not taken effect yet.
     reset: Option<usize>,
     is_paused: bool,
     violation: Option<String>,
@@ -70,7 +69,7 @@ struct Simulation {
 }
 
 impl Simulation {
-    /// Without an order, the consumer is a pull consumer.
+    /// Uses a pull consumer if `order` is `None`, and a group member otherwise.
     fn new(order: Option<Order>, responses: PullResponses) -> Self {
         let (cluster, judge) =
             (Cluster::with(1, 0), Arc::new(Mutex::new(Judge { responses, ..Judge::default() })));
@@ -84,7 +83,7 @@ impl Simulation {
         self.cluster.brokers().queue(&queue(0)).records.len()
     }
 
-    /// Adds a backlog, and waits for several pulls in flight. Returns whether there were.
+    /// Adds a backlog, and waits until several pulls are in flight. Returns false if that does not happen.
     async fn pipeline(&self) -> bool {
         self.cluster.fill(&queue(0), 1_500);
         for _ in 0..2_000 {
@@ -216,5 +215,5 @@ fn a_member_with_an_order_by_key_delivers_each_message_once_and_in_order() {
     check(Some(Order::ByKey));
 }
 
-/// For each kind of consumer.
+/// The default number of seeds per kind of consumer.
 const SCHEDULES: u64 = 4;

@@ -1,4 +1,4 @@
-//! Guarantees of a pull consumer for any behaviour of its brokers and its application.
+//! Property tests: a pull consumer keeps its guarantees however its brokers and its application behave.
 
 use std::{
     collections::BTreeMap,
@@ -20,12 +20,12 @@ use crate::{
     },
 };
 
-/// The behaviour of a broker towards one pull.
+/// How a broker responds to one pull.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     /// Returns up to this number of messages after a delay.
     Deliver(Duration, i64),
-    /// Has no message within the poll time.
+    /// Holds the long poll until it expires without a message.
     Hold,
     Silence,
     Refuse,
@@ -83,7 +83,7 @@ fn visible_from(offset: i64) -> i64 {
     (offset..).find(|offset| is_visible(*offset)).expect("there are many")
 }
 
-/// Up to this number of visible `records` for `pull`. They have no gap, since they end before the next message that does not pass.
+/// Up to `records` visible records for `pull`. They are contiguous, because they stop before the next filtered message.
 fn visible(pull: &Command, records: i64) -> Pulled {
     let first = visible_from(number(pull, "queueOffset"));
     let records = (0..records).take_while(|record| is_visible(first + record)).count() as i64;
@@ -91,7 +91,7 @@ fn visible(pull: &Command, records: i64) -> Pulled {
     Pulled { queue, messages, next: first + records, range: (0, i64::MAX), suggested: 0 }
 }
 
-/// A pull whose messages take room in the buffer of the consumer.
+/// A pull whose messages occupy capacity in the consumer's buffer.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     queue: u32,
@@ -120,8 +120,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// The number of messages that the consumer has requested or buffered at `now`. Those of a paused queue count only up to its share of
-    /// the `window`, so that they do not keep the other queues from being read.
+    /// The number of messages that the consumer has requested or buffered at `now`. A paused queue's messages count only up to its share of `window`, so that they cannot starve the other queues.
     fn taken(&self, now: Instant, window: usize) -> usize {
         let of_queue = |queue| {
             let (next, is_paused) =
@@ -149,7 +148,7 @@ impl Ledger {
         let poll_time = Duration::from_millis(field("suspendTimeoutMillis").cast_unsigned());
         let requested = usize::try_from(most).expect("a positive number");
         let taken = self.taken(now, window);
-        // With less room than queues, each other one may have a held pull for one further message.
+        // If the buffer has fewer slots than there are queues, each other queue may have a long poll for one extra message.
         let held = if window < QUEUES as usize { QUEUES as usize - 1 } else { 0 };
         if requested + taken > window + held {
             self.violations.push(format!("{requested} requested in addition to {taken}"));
@@ -198,7 +197,7 @@ impl Ledger {
         seen.unacked.retain(|offset| *offset != message.queue_offset());
     }
 
-    /// The requests for a queue end, and its buffered messages are dropped.
+    /// Records that a queue's pulls were cancelled and its buffered messages dropped.
     fn interrupt(&mut self, queue: u32) -> &mut Seen {
         self.requests.retain(|request| request.queue != queue);
         self.seen.entry(queue).or_default()
@@ -208,7 +207,7 @@ impl Ledger {
 /// Runs the steps of an application.
 async fn apply(steps: &[Step], consumer: &PullConsumer, ledger: &Mutex<Ledger>) {
     let queue = |id| [MessageQueue::new("orders", "a", id)];
-    // With the number of seeks of its queue, since acks have no effect after a seek.
+    // Each kept message records its queue's seek count, because acks have no effect after a seek.
     let (mut kept, mut seeks) = (Vec::<(PulledMessage, usize)>::new(), [0; QUEUES as usize]);
     for step in steps {
         match *step {
@@ -263,7 +262,7 @@ async fn run(window: usize, max_pulls: usize, steps: Vec<Step>, acts: Vec<Act>) 
         let field = |name| request.field(name).and_then(|value| value.parse::<i64>().ok()).expect("a number");
         let mut ledger = lock(&log);
         match request.code().0 {
-            // It checks that the queue still has its last message, and buffers nothing.
+            // This pull only checks that the queue still contains its last message, and buffers nothing.
             PULL if is_check(request) => Reply::Pulled(Duration::ZERO, 0, "FOUND", visible(request, 1)),
             PULL => {
                 let act = acts.get(ledger.pulls).copied().unwrap_or(Act::Hold);

@@ -1,4 +1,4 @@
-//! A model of what brokers keep: messages, offsets, clients, locks and transactions.
+//! A model of broker state: messages, offsets, clients, locks and transactions.
 //!
 //! A queue has one committed offset, so each topic is read by one group.
 
@@ -65,11 +65,11 @@ const RESET: i32 = 220;
 
 pub(crate) const VERSION_5_1_3: i16 = 439;
 
-/// Its pulls are not told the resets of the modelled group.
+/// The admin tools' group. Its pulls do not consume the modelled group's pending resets.
 const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
-/// Where a record has its store time.
+/// The position of the store timestamp in an encoded record.
 const STORE_TIME: Range<usize> = 56..64;
-/// Where it has the port of the server that has stored it.
+/// The position of the store host's port in an encoded record.
 const STORE_PORT: Range<usize> = 68..72;
 
 /// How long a broker keeps a lock that is not renewed.
@@ -78,7 +78,7 @@ pub(crate) const LOCK_LIFE: Duration = Duration::from_secs(60);
 /// All brokers of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Brokers {
-    /// The index of a record is its offset in the log, and its property `RECORD`.
+    /// The commit log. A record's index is its log offset, and is also delivered as its `RECORD` property.
     pub(crate) log: Vec<Record>,
     pub(crate) queues: BTreeMap<MessageQueue, Queue>,
     /// The members of consumer groups.
@@ -88,25 +88,25 @@ pub(crate) struct Brokers {
     /// The holder and the last renewal, by group and queue.
     pub(crate) locks: BTreeMap<(String, MessageQueue), (String, Instant)>,
     pub(crate) dead_letters: Vec<Record>,
-    /// The number of the version that the servers name. Default: that of the client.
+    /// The version number that the servers report. Defaults to the client's.
     pub(crate) version: Option<i16>,
     pub(crate) loses_notices: bool,
-    /// What no client may cause.
+    /// Descriptions of client behaviour that is never allowed.
     pub(crate) violations: Vec<String>,
-    /// A commit may pass unfinished messages, as the start of a group and a reset do.
+    /// Whether a commit may skip unfinished messages, as a group's first start or a reset does.
     pub(crate) allows_skips: bool,
-    /// Offset 0 is named only for a [young](Queue::is_young) queue, as in version 5. Otherwise also for an empty one, as in version 4.
+    /// Whether a group without an offset gets 0 only for a [young](Queue::is_young) queue, as in version 5. Otherwise it also gets 0 for an empty queue, as in version 4.
     pub(crate) names_zero_only_if_young: bool,
     pub(crate) responses: PullResponses,
-    /// Whether the responses to pulls have an `offsetDelta`, as those of a static topic do.
+    /// Whether pull responses include an `offsetDelta`, as they do for a static topic.
     pub(crate) has_static_topics: bool,
     /// Whether masters suggest their replica to each pull, as they do for old messages with `slaveReadEnable`.
     pub(crate) suggests_replicas: bool,
-    /// Whether a replica names its own first offset to a pull before it, as it does with `offsetCheckInSlave`.
+    /// Whether a replica corrects a pull below its first offset, as it does with `offsetCheckInSlave`.
     pub(crate) replicas_correct_offsets: bool,
-    /// Whether pulls that only look at a message are refused, as the flow control of cold data can.
+    /// Whether pulls that only inspect one message are refused, as cold-data flow control can do.
     pub(crate) refuses_checks: bool,
-    /// Whether brokers show the record at a position of their log. The proxy does not.
+    /// Whether brokers support reading a record by its log position. The proxy does not.
     pub(crate) shows_records: bool,
     /// Whether the copy of a failed message is stored only after its delay.
     pub(crate) delays_copies: bool,
@@ -116,42 +116,42 @@ pub(crate) struct Brokers {
     pub(crate) running_delays: usize,
     /// The number of messages in all responses to pulls and POPs.
     pub(crate) served: usize,
-    /// The length of their bodies.
+    /// The total body size of the served messages.
     pub(crate) served_bytes: usize,
     /// The number of requests and dials that clients have made.
     pub(crate) requests: usize,
-    /// Until then, sends get the status with which hosted services throttle.
+    /// Until this instant, sends get the throttling status of hosted services.
     pub(crate) throttled_until: Option<Instant>,
     /// The setting `maxMessageSize`. Default: no limit.
     pub(crate) max_message_size: Option<usize>,
     /// The messages of undecided transactions, by their offsets.
     pub(crate) half_messages: BTreeMap<usize, HalfMessage>,
-    /// Wakes the held POPs, because a message or a lease is new.
+    /// Wakes pending POP long polls when a message or a lease is added.
     pub(crate) changed: Arc<Notify>,
-    /// Wakes all connections, because a server has stopped.
+    /// Wakes all connections when a server stops.
     pub(crate) went_down: Arc<Notify>,
     pub(crate) custodies: Custodies,
     pub(crate) backlogs: Backlogs,
     pub(crate) rng: Rng,
     settings: BTreeMap<String, Broker>,
     producers: Registrations,
-    /// The connection over which a broker passes replies on, by broker and client id.
+    /// The connection over which a broker forwards replies, by broker and client id.
     reply_connections: BTreeMap<(String, String), Caller>,
     next_half_offset: usize,
     leases: Vec<Lease>,
     created: Created,
 }
 
-/// How far the response to a pull reaches.
+/// How many messages a pull response contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PullResponses {
     #[default]
     AsRequested,
     /// Up to this many messages.
     Limited(usize),
-    /// Up to 32 messages, and one in four has fewer.
+    /// Up to 32 messages; one response in four is shorter.
     Short,
-    /// Up to 32 messages, and one in four has further ones, as if the last were a batch that is stored as one record.
+    /// Up to 32 messages; one response in four is longer, as if it ended with a batch that is stored as one record.
     Long,
     /// Only the messages that [pass](Self::passes), within the next 100 offsets.
     Filtered,
@@ -183,7 +183,7 @@ impl PullResponses {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
-    /// The index of the first record of the message, or the property [`MESSAGE`] of a send. Copies have that of their original.
+    /// The message's number: the index of its first record, or the [`MESSAGE`] property of its send. Copies keep the original's number.
     pub(crate) message: usize,
     pub(crate) queue: MessageQueue,
     pub(crate) key: String,
@@ -195,17 +195,17 @@ pub(crate) struct Record {
     /// The topic that the message was sent to.
     pub(crate) origin: String,
     pub(crate) retries: i32,
-    /// Whether an offset may pass it: it was processed or sent back.
+    /// Whether the record may be committed, because it was processed or sent back.
     pub(crate) is_finished: bool,
-    /// When a commit has passed it, or its last POP lease has ended.
+    /// When the record was committed, or its last POP lease ended.
     pub(crate) committed_at: Option<Instant>,
-    /// By the clock of its broker, in milliseconds since the Unix epoch.
+    /// The store time on the broker's clock, in milliseconds since the Unix epoch.
     pub(crate) stored_ms: i64,
     /// The port of the master that has stored it.
     pub(crate) stored_by: u16,
-    /// A POP consumer has returned the record before it unprocessed.
+    /// Whether this copy exists because a POP consumer returned the previous record unprocessed.
     pub(crate) is_returned: bool,
-    /// The replica lacked it at an election.
+    /// Whether the record was lost because the elected replica lacked it.
     is_lost: bool,
 }
 
@@ -242,13 +242,13 @@ pub(crate) struct Queue {
     saved: Option<usize>,
     /// The messages before this offset are known to be finished.
     pub(crate) finished_to: usize,
-    /// The records before this offset have their `committed_at`.
+    /// `committed_at` is set for all records before this offset.
     settled_to: usize,
     /// The end of the last response with messages.
     pub(crate) pulled: usize,
-    /// An offset of an operator, which the next pull is told.
+    /// The target of an operator's reset, which the next pull response reports.
     pub(crate) reset: Option<usize>,
-    /// Its first message is no longer in memory.
+    /// Whether the queue's first message is no longer in memory.
     pub(crate) is_on_disk: bool,
     pub(crate) replica_committed: Option<usize>,
     /// The first offset at a replica that was added later.
@@ -257,12 +257,12 @@ pub(crate) struct Queue {
     pub(crate) replica_end: Option<usize>,
     /// The last response to an ordered POP.
     delivery: OrderedDelivery,
-    /// Wakes the held pulls and ordered POPs.
+    /// Wakes pending pulls and ordered POPs.
     arrived: Arc<Notify>,
 }
 
 impl Queue {
-    /// Whether it has its first message, in memory.
+    /// Whether the queue's first message has not expired and is still in memory.
     pub(crate) fn is_young(&self) -> bool {
         self.first == 0 && !self.records.is_empty() && !self.is_on_disk
     }
@@ -314,12 +314,12 @@ impl Brokers {
         (renewed.elapsed() <= LOCK_LIFE).then_some(id)
     }
 
-    /// Tells the members that an operator has moved the group, as version 4 does.
+    /// Pushes an offset reset to the members, as version 4 does.
     pub(crate) fn announce_reset(&self, queue: &MessageQueue, offset: usize) {
         self.announce_reset_by_time(queue, offset, 0);
     }
 
-    /// The same for a reset to `time_ms`, for which the broker has found `offset`.
+    /// Pushes a reset to `time_ms`, which the broker has resolved to `offset`.
     pub(crate) fn announce_reset_by_time(&self, queue: &MessageQueue, offset: usize, time_ms: i64) {
         let time_ms = time_ms.to_string();
         let name = json!({"brokerName": queue.broker(), "queueId": queue.id(), "topic": queue.topic()});
@@ -336,13 +336,13 @@ impl Brokers {
         }
     }
 
-    /// Moves the group as version 5 does: the offset is stored, and told to one pull or POP.
+    /// Resets the offset as version 5 does: it is stored, and reported to a single pull or POP.
     pub(crate) fn store_reset(&mut self, name: &MessageQueue, offset: usize) {
         let queue = self.queue(name);
         (queue.committed, queue.reset) = (Some(offset), Some(offset));
     }
 
-    /// What a pull waits for, if it is held.
+    /// The notification that a pull waits for, or `None` if the broker responds at once.
     pub(crate) fn hold(&self, server: &Server, pull: &Command) -> Option<Arc<Notify>> {
         let (queue, at_replica) =
             (self.queues.get(&queue_of(&server.broker, pull))?, self.is_replica(server));
@@ -433,7 +433,7 @@ impl Brokers {
         is_named && text(request, "setZeroIfNotFound") != "false"
     }
 
-    /// The first message from a time on, or with the upper boundary the last one until then.
+    /// The offset of the first message at or after a timestamp or, with the upper boundary, of the last message up to it.
     fn search(&self, queue: &Queue, at_replica: bool, request: &Command) -> usize {
         let is_upper = text(request, "boundaryType").eq_ignore_ascii_case("upper");
         let time = number(request, "timestamp").saturating_add(is_upper.into());
@@ -506,7 +506,7 @@ impl Brokers {
         Response { header: Box::new(header(fields)), body: body.into(), ..status(code, remark) }
     }
 
-    /// Those of `offsets` that the response to a pull or POP has, and the offset at which the next one continues.
+    /// Selects the `offsets` that a pull or POP response contains. Also returns the offset for the next request.
     fn select(&self, name: &MessageQueue, offsets: Range<usize>, request: &Command) -> (Vec<usize>, usize) {
         if self.responses != PullResponses::Apache {
             return (offsets.clone().collect(), offsets.end);
@@ -609,7 +609,7 @@ pub(crate) fn with_body(body: impl ToString) -> Response {
     Response { body: body.to_string().into(), ..status(0, "") }
 }
 
-/// Marks a response without fields as one of Apache's proxy.
+/// Marks a response without fields as coming from Apache's proxy.
 pub(crate) fn from_proxy(response: Response) -> Response {
     Response { header: Box::new(header([("TRACE_ON", true)])), ..response }
 }

@@ -1,4 +1,4 @@
-//! A network in memory in which each member of a group has its own path to the brokers, with its own faults.
+//! An in-memory network in which each group member has its own path to the brokers, with its own faults.
 
 use std::{
     collections::HashMap,
@@ -35,7 +35,7 @@ use crate::support::{
 };
 
 pub(crate) const GROUP: &str = "billing";
-/// Stands for the codes of all requests to brokers.
+/// A wildcard that matches the code of any request to a broker.
 pub(crate) const ANY: i32 = -1;
 
 /// A name server at `ns:1`, and brokers at `<name>:1`. Replicas begin at `<name>:2`.
@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
 
 impl Default for Cluster {
     fn default() -> Self {
-        // The generators of the brokers and the paths are forks of the thread's.
+        // The brokers' and paths' random number generators are forked from the thread's generator.
         seed_once();
         Self { brokers: Arc::default(), connections: Arc::default(), hosts: Arc::default() }
     }
@@ -57,7 +57,7 @@ impl Default for Cluster {
 /// The machine of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
-    /// Counts the hosts of the cluster, from 1.
+    /// The host's number in the cluster, starting from 1.
     pub(crate) number: usize,
     cluster: Cluster,
     path: Arc<Mutex<Path>>,
@@ -68,13 +68,13 @@ pub(crate) struct Host {
 #[derive(Debug, Default)]
 pub(crate) struct Path {
     pub(crate) refuses_connections: bool,
-    /// Dials get no answer.
+    /// Whether dials hang.
     pub(crate) is_partitioned: bool,
     /// The addresses that lead to another server, or with `None` to no server.
     pub(crate) redirects: HashMap<&'static str, Option<&'static str>>,
-    /// The name server repeats the routes that it has told this host.
+    /// Whether the name server keeps returning the routes that it last gave this host.
     pub(crate) has_stale_routes: bool,
-    /// The servers behave as Apache's proxy: routes say so, and a connection drops its responses while it writes one of over 64 KiB.
+    /// Whether the servers behave like Apache's proxy: routes are marked accordingly, and a connection drops other responses while it writes one larger than 64 KiB.
     pub(crate) is_proxied: bool,
     /// The proxy was started with larger write buffers, and drops nothing.
     pub(crate) has_raised_marks: bool,
@@ -82,9 +82,9 @@ pub(crate) struct Path {
     pub(crate) name_servers: Vec<String>,
     /// Each request and each response takes a random time up to this number of milliseconds.
     pub(crate) max_latency: u64,
-    /// Each of them takes this time in addition.
+    /// A fixed delay that is added to each request and each response.
     pub(crate) latency: Duration,
-    /// Draws those random times.
+    /// The generator for the random delays.
     pub(crate) rng: Rng,
     /// How long brokers take to notice the end of a connection.
     pub(crate) linger: Duration,
@@ -97,7 +97,7 @@ pub(crate) struct Path {
     pub(crate) exchanges: Option<Vec<Exchange>>,
     /// Whether requests and routes are not recorded, so that the host can run for days.
     pub(crate) keeps_no_history: bool,
-    /// The numbers of the pulls and POPs of `orders` in flight, by their queue id, and the highest of them so far.
+    /// The number of pulls and POPs of `orders` in flight per queue id, and the peak of those counts.
     in_flight: (HashMap<i64, usize>, usize),
     faults: HashMap<i32, Fault>,
     routes: HashMap<String, Option<String>>,
@@ -119,11 +119,11 @@ pub(crate) enum Fault {
     Refuse(i32, &'static str),
     RefuseOnce(i32),
     Lose,
-    /// The next one is processed, and its response is lost.
+    /// The next request is processed, but its response is lost.
     LoseOneResponse,
-    /// It is processed after this time.
+    /// The request is processed after this delay.
     Delay(Duration),
-    /// It is processed at once, and its response takes this time.
+    /// The request is processed at once, but its response is delayed by this much.
     DelayResponse(Duration),
 }
 
@@ -184,7 +184,7 @@ impl Cluster {
         self.connections.load(Ordering::Relaxed)
     }
 
-    /// Runs the timers of the brokers, at Apache's intervals. Never ends.
+    /// Runs the brokers' periodic tasks at Apache's intervals. Never returns.
     pub(crate) async fn run_timers(self) {
         for seconds in (5_u64..).step_by(5) {
             sleep(5 * SECOND).await;
@@ -207,7 +207,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a pull is due, and runs it. A server that stops forgets it.
+    /// Holds a long poll until a message arrives or the poll expires, then processes it. Returns `None` if the server stops.
     async fn hold_pull(self, caller: Caller, pull: Command, arrived: Arc<Notify>) -> Option<Response> {
         let poll_time = Duration::from_millis(number(&pull, "suspendTimeoutMillis").cast_unsigned());
         // The message may have arrived before this task began.
@@ -221,7 +221,7 @@ impl Cluster {
         Some(self.brokers().respond(&caller, &pull))
     }
 
-    /// Stores each delayed copy when its time has come.
+    /// Spawns a task for each delayed copy, which stores it when its delay has passed.
     fn begin_delays(&self) {
         let mut brokers = self.brokers();
         brokers.running_delays += brokers.delayed.len();
@@ -235,7 +235,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a POP is due.
+    /// Holds a POP long poll until a message is available or the poll expires.
     async fn hold_pop(&self, broker: &str, pop: &Command) {
         let deadline = Instant::now() + Duration::from_millis(number(pop, "pollTime").cast_unsigned());
         loop {
@@ -251,7 +251,7 @@ impl Cluster {
         host
     }
 
-    /// The settings of a member on a new host.
+    /// A builder for a member on a new host.
     pub(crate) fn member(&self) -> GroupConsumerBuilder {
         self.host().member()
     }
@@ -267,7 +267,7 @@ impl Host {
         Client::builder().namesrv("ns:1").connector(Arc::new(self.clone()))
     }
 
-    /// The settings of a member with a client of its own.
+    /// A builder for a member with its own client.
     pub(crate) fn member(&self) -> GroupConsumerBuilder {
         member(&self.client().build().expect("valid settings"))
     }
@@ -281,17 +281,17 @@ impl Host {
         self.path().faults.insert(code, fault);
     }
 
-    /// Ends the faults of requests.
+    /// Clears all request faults.
     pub(crate) fn heal(&self) {
         self.path().faults.clear();
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn cut(&self) {
         self.cut.notify_waiters();
     }
 
-    /// Ends all connections for good, which is all that brokers see of a crash.
+    /// Closes all connections and prevents new ones, which is all that brokers see of a crash.
     pub(crate) fn crash(&self) {
         self.path().refuses_connections = true;
         self.cut();
@@ -302,7 +302,7 @@ impl Host {
         self.path().in_flight.0.get(&id.into()).copied().unwrap_or(0)
     }
 
-    /// The most pulls of a queue, or POPs, that were in flight together since the last call.
+    /// The peak number of concurrent pulls of one queue, or of POPs, since the last call.
     pub(crate) fn take_depth(&self) -> usize {
         std::mem::take(&mut self.path().in_flight.1)
     }
@@ -328,7 +328,7 @@ impl Host {
         config.limits.max_frame_bytes = 256 << 20;
         config.max_drain = Duration::ZERO;
         if self.cluster.brokers().backlogs.has_capacities() {
-            // A broker goes on reading while its requests queue (`sendThreadPoolQueueCapacity`).
+            // A broker keeps reading while requests are queued (`sendThreadPoolQueueCapacity`).
             config.max_in_flight = count(10_000);
         }
         config.version = self.cluster.brokers().version.unwrap_or(config.version);
@@ -454,7 +454,7 @@ impl Connection {
             PULL => {
                 let hold = cluster.brokers().hold(&self.server, &request);
                 if let Some(arrived) = hold {
-                    // In a task, because a held pull also runs if its connection has ended.
+                    // Spawn a task, because a broker processes a held pull even after its connection has closed.
                     let held = cluster.clone().hold_pull(caller.clone(), request, arrived);
                     return tokio::spawn(held).await.ok()?;
                 }
@@ -533,7 +533,7 @@ async fn wait(time: Duration) {
     }
 }
 
-/// The settings of a member that subscribes to `orders`.
+/// A builder for a member that subscribes to `orders`.
 pub(crate) fn member(client: &Client) -> GroupConsumerBuilder {
     client.group_consumer(GROUP).subscribe("orders", MessageFilter::All)
 }
@@ -557,7 +557,7 @@ pub(crate) async fn receive(consumer: &GroupConsumer) -> GroupDelivery {
     timeout(120 * SECOND, consumer.receive()).await.expect("a message in time").expect("a message")
 }
 
-/// Receives until nothing has arrived for three seconds, and settles nothing.
+/// Receives until nothing has arrived for three seconds, without acking or failing any message.
 pub(crate) async fn receive_all(consumer: &GroupConsumer) -> Vec<GroupDelivery> {
     let mut deliveries = Vec::new();
     while let Ok(delivery) = timeout(3 * SECOND, consumer.receive()).await {
@@ -582,12 +582,12 @@ pub(crate) fn record_of(message: &ReceivedMessage) -> usize {
     message.property("RECORD").and_then(|index| index.parse().ok()).expect("a message of the model")
 }
 
-/// The ids of the queues of `orders` that `consumer` has.
+/// The ids of the `orders` queues that are assigned to `consumer`.
 pub(crate) fn owned(consumer: &GroupConsumer) -> Vec<u32> {
     consumer.assignment().iter().filter(|queue| queue.topic() == "orders").map(MessageQueue::id).collect()
 }
 
-/// Whether `condition` comes true within `limit`.
+/// Whether `condition` becomes true within `limit`.
 pub(crate) async fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let reached = async {
         while !condition() {
@@ -597,7 +597,7 @@ pub(crate) async fn within(limit: Duration, mut condition: impl FnMut() -> bool)
     timeout(limit, reached).await.is_ok()
 }
 
-/// Whether a warning or an error has `text` in its message or its fields.
+/// Whether a warning or an error contains `text` in its message or its fields.
 pub(crate) fn logged(log: &LogSink, text: &str) -> bool {
     log.lines().iter().any(|line| line.level <= tracing::Level::WARN && format!("{line:?}").contains(text))
 }

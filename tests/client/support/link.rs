@@ -13,12 +13,12 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// All connections through it share the bandwidth of each direction, and take turns as TCP connections do.
+/// A simulated link. Its connections share each direction's bandwidth, and take turns as TCP connections do.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     inner: Arc<dyn Connector>,
     round_trip: Duration,
-    /// The direction to the servers, and that from them.
+    /// Upstream (to the servers) and downstream.
     directions: [Arc<Direction>; 2],
     /// How many bytes a socket accepts before the link has sent them.
     socket_bytes: usize,
@@ -29,7 +29,7 @@ pub(crate) struct Link {
 struct Direction {
     /// `None` means no limit.
     bytes_per_second: Mutex<Option<u32>>,
-    /// When the bytes that were accepted so far have left.
+    /// When the bytes accepted so far will have been transmitted.
     free_at: Mutex<Option<Instant>>,
 }
 
@@ -44,7 +44,7 @@ impl Link {
         }
     }
 
-    /// Gives each socket a buffer of `socket_bytes` in place of 1 MiB. Behind a small buffer, a full link makes the client's writes wait.
+    /// Gives each socket a buffer of `socket_bytes` instead of 1 MiB. With a small buffer, a saturated link blocks the client's writes.
     pub(crate) fn with_socket_buffer(self, socket_bytes: usize) -> Self {
         Self { socket_bytes, ..self }
     }
@@ -61,7 +61,7 @@ impl Link {
         *self.directions[0].bytes_per_second.lock().expect("no panic") = Some(bytes_per_second);
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn cut(&self) {
         self.cut.notify_waiters();
     }
@@ -75,7 +75,7 @@ impl Link {
     ) -> io::Result<()> {
         let (sender, mut on_the_way) = mpsc::unbounded_channel();
         let read = async move {
-            // A chunk leaves the socket before it is sent, so a large one would add to a small buffer.
+            // A chunk is taken from the socket before it is transmitted, so a large chunk would effectively enlarge a small buffer.
             let mut buffer = vec![0; CHUNK_BYTES.min(self.socket_bytes.div_ceil(8))];
             while let Ok(read @ 1..) = from.read(&mut buffer).await {
                 let left_at = direction.transmit(read);
@@ -100,7 +100,7 @@ impl Link {
 }
 
 impl Direction {
-    /// Returns when `bytes` further bytes have left.
+    /// Queues `bytes` more bytes, and returns the instant at which they will have been transmitted.
     fn transmit(&self, bytes: usize) -> Instant {
         let now = Instant::now();
         let Some(rate) = *self.bytes_per_second.lock().expect("no panic") else { return now };

@@ -1,4 +1,4 @@
-//! A network in memory, with scripted name servers and brokers that record their requests.
+//! An in-memory network, with scripted name servers and brokers that record their requests.
 
 use std::{
     borrow::Cow,
@@ -57,7 +57,7 @@ impl Default for Network {
     }
 }
 
-/// Seeds the jitter and the first queues of the clients of a test, so that each run has the same. Further calls have no effect.
+/// Seeds the clients' jitter and initial queue choice, so that a test is reproducible. Further calls have no effect.
 pub(crate) fn seed_once() {
     thread_local!(static SEEDED: () = fastrand::seed(1));
     SEEDED.with(|()| ());
@@ -67,7 +67,7 @@ pub(crate) fn seed_once() {
 #[derive(Clone, Debug)]
 enum Line {
     Blackhole,
-    /// Connections are accepted, and closed with their first bytes.
+    /// Connections are accepted, and closed as soon as they send data.
     Unserved,
     Scripted(Scripted),
 }
@@ -106,15 +106,15 @@ pub(crate) enum Reply {
     Stored(Duration, i32),
     /// A response to a query, with the record of the message with this unique key. Default: the requested one.
     Record(Option<&'static str>),
-    /// A response to an operation on offsets after a delay, with this offset.
+    /// A delayed response to an offset request, with this offset.
     Offset(Duration, i64),
-    /// A response to a request for messages after a delay, with these messages.
+    /// A delayed response to a POP, with these messages.
     Popped(Duration, Popped),
     /// A response to a pull after a delay, with a status and a remark.
     Pulled(Duration, i32, &'static str, Pulled),
     /// A response to a pull, with these records as its body.
     PulledRecords(Pulled, &'static [u8]),
-    /// A response to a change of the invisible time, with this time of the new delivery.
+    /// A response to an invisible time change, with this new POP time.
     ChangedTime(i64),
     /// A response after a delay, with a body.
     Body(Duration, &'static str),
@@ -124,7 +124,7 @@ pub(crate) enum Reply {
     Bare,
     /// No response.
     Silence,
-    /// The end of the connection.
+    /// Closes the connection.
     Cut,
 }
 
@@ -173,7 +173,7 @@ impl Network {
         lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Blackhole);
     }
 
-    /// Adds an address at which a proxy accepts connections without a server behind it: it closes them with their first bytes.
+    /// Adds an address that acts like a proxy without a backend: it accepts connections, and closes them as soon as they send data.
     pub(crate) fn unserved(&self, address: &str) {
         lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Unserved);
     }
@@ -189,7 +189,7 @@ impl Network {
         client.build().expect("valid settings")
     }
 
-    /// The settings of a producer in this network with the name server `ns:1`.
+    /// A producer builder for this network, with the name server `ns:1`.
     pub(crate) fn producer(&self) -> ProducerBuilder {
         Producer::builder("group").namesrv("ns:1").connector(Arc::new(self.clone()))
     }
@@ -243,7 +243,7 @@ impl Scripted {
         lock(&self.state.numbers).get(&code).copied().unwrap_or(0)
     }
 
-    /// The largest number of requests that had no response at the same time.
+    /// The peak number of requests in flight.
     pub(crate) fn max_in_flight(&self) -> usize {
         self.state.max_in_flight.load(Ordering::Relaxed)
     }
@@ -253,7 +253,7 @@ impl Scripted {
         lock(&self.state.config).version = version;
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn cut(&self) {
         self.state.cut.notify_waiters();
     }

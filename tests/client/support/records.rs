@@ -58,7 +58,7 @@ pub(crate) struct Pulled {
     pub(crate) messages: Popped,
     /// The offset for the next pull.
     pub(crate) next: i64,
-    /// The offset of the first message, and that of the next one to arrive.
+    /// The queue's first offset and its end offset.
     pub(crate) range: (i64, i64),
     /// The id of the broker to read from next.
     pub(crate) suggested: i64,
@@ -87,7 +87,7 @@ impl Header for Pulled {
     }
 }
 
-/// The header of a response to a change of the invisible time, with the time of the delivery.
+/// The response header for an invisible time change, with the new POP time.
 pub(crate) struct ChangedTime(pub(crate) i64);
 
 impl Header for ChangedTime {
@@ -98,8 +98,7 @@ impl Header for ChangedTime {
     }
 }
 
-/// The record of a message of `orders` in queue 3. It is at 4096 in the log of 10.0.0.1:10911, since 1,700,000,000,005 ms after the
-/// Unix epoch.
+/// Encodes a message in queue 3 of `orders`, stored at log offset 4096 of 10.0.0.1:10911 with the timestamp 1,700,000,000,005 ms.
 pub(crate) fn record(queue_offset: i64, sys_flag: i32, body: &[u8], properties: &str) -> Vec<u8> {
     let place = Place { topic: "orders", queue: 3, queue_offset, log_offset: 4_096, retries: 0 };
     record_at(place, sys_flag, body, properties)

@@ -28,5 +28,5 @@ pub(crate) fn count(number: usize) -> NonZeroUsize {
 
 /// The numbers of queues in the benchmark's grid.
 pub(crate) const GRID_QUEUES: [u32; 3] = [4, 64, 256];
-/// A `max_buffered` with less room than most of those have queues.
+/// A `max_buffered` that is smaller than most of the grid's queue counts.
 pub(crate) const SMALLEST_BUFFER: usize = 16;

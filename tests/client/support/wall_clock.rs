@@ -2,7 +2,7 @@
 
 /// While this value lives, the clients on its thread have a wall clock that follows tokio's.
 ///
-/// A lease on a queue also ends after 30 s of the wall clock. With the real one, a test on a slow machine would lose its queues.
+/// A queue lease also expires after 30 s of wall-clock time. With the real clock, a test on a slow machine would lose its queues.
 #[must_use]
 pub(crate) struct PausedWallClock {
     #[cfg(rocketmq_simulation)]
@@ -10,7 +10,7 @@ pub(crate) struct PausedWallClock {
 }
 
 impl PausedWallClock {
-    /// A thread can have one at a time. It has no effect in a build whose `RUSTFLAGS` replace those of `.cargo/config.toml`.
+    /// Pauses this thread's wall clock; only one guard may exist per thread. Has no effect if `RUSTFLAGS` overrides the flags in `.cargo/config.toml`.
     pub(crate) fn enter() -> Self {
         Self {
             #[cfg(rocketmq_simulation)]

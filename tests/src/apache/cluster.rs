@@ -30,7 +30,7 @@ pub struct ClusterSpec {
     pub version: String,
     /// The number of name servers, at least one. All brokers register with each.
     pub name_servers: usize,
-    /// The options of the name servers for Java.
+    /// The JVM options for the name servers.
     pub name_server_options: Vec<String>,
     /// Whether the first name server has a controller, which elects a master among the brokers of each name. Version 4 has none.
     pub has_controller: bool,
@@ -70,7 +70,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] has the output of the process that failed.
+    /// [`HarnessError`] includes the output of the process that failed.
     pub fn start(mut spec: ClusterSpec) -> Result<Self, HarnessError> {
         let distribution = Distribution::fetch(&spec.version)?;
         let folder = RunFolder::new()?;
@@ -118,14 +118,13 @@ impl Cluster {
         self.brokers.iter().map(Node::address).collect()
     }
 
-    /// The ids of the processes of all brokers and name servers.
+    /// The process ids of all brokers and name servers.
     #[must_use]
     pub fn process_ids(&self) -> Vec<u32> {
         self.brokers.iter().chain(&self.name_servers).map(Node::process_id).collect()
     }
 
-    /// Starts a client program with the address of the first name server and `arguments`. Its output is kept in the folder `name` of the cluster,
-    /// so each program needs another one.
+    /// Starts a client program with the first name server's address and `arguments`. Its output is kept in the cluster's subfolder `name`, so each program needs a unique name.
     ///
     /// # Errors
     ///
@@ -139,7 +138,7 @@ impl Cluster {
         self.start_program(name, program, &[&[&*self.namesrv().to_string()], arguments].concat())
     }
 
-    /// The same with `arguments` alone.
+    /// Like [`start_client`](Self::start_client), but passes only `arguments`.
     ///
     /// # Errors
     ///
@@ -166,7 +165,7 @@ impl Cluster {
         self.create_topic_with(topic, queues, "")
     }
 
-    /// The same for a topic that stores each batch of messages as one record, which version 4 does not have.
+    /// Creates a topic that stores each batch of messages as one record. Version 4 does not support that.
     ///
     /// # Errors
     ///
@@ -175,7 +174,7 @@ impl Cluster {
         self.create_topic_with(topic, queues, "+queue.type=BatchCQ")
     }
 
-    /// The same for a compacted topic. Brokers deliver its messages from a log of its own, with their positions in that log.
+    /// Creates a compacted topic. Brokers deliver its messages from a separate log, with their positions in that log.
     ///
     /// # Errors
     ///
@@ -184,7 +183,7 @@ impl Cluster {
         self.create_topic_with(topic, queues, "+cleanup.policy=COMPACTION")
     }
 
-    /// The same for a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy enforces it.
+    /// Creates a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy enforces the type.
     ///
     /// # Errors
     ///
@@ -223,8 +222,7 @@ impl Cluster {
         })
     }
 
-    /// Creates a static topic with `queues` queues, which the brokers have in turn. `names` are those of all brokers. Version 4 does not
-    /// support that.
+    /// Creates a static topic whose `queues` queues are assigned round-robin to the brokers. `names` lists all broker names. Version 4 does not support that.
     ///
     /// # Errors
     ///
@@ -277,7 +275,7 @@ impl Cluster {
         })
     }
 
-    /// Moves the consumer group `name` to `offset` of a queue of `topic`, also while its consumers run. Version 4 does not support that.
+    /// Resets the consumer group `name` to `offset` in a queue of `topic`, even while its consumers are running. Version 4 does not support that.
     ///
     /// # Errors
     ///
@@ -301,7 +299,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if a broker has none within two minutes.
+    /// [`HarnessError`] if a broker receives no heartbeat within two minutes.
     pub fn wait_for_heartbeat(&self, name: &str) -> Result<(), HarnessError> {
         let fields = [("producerGroup", name)];
         self.brokers().into_iter().try_for_each(|broker| {
@@ -310,7 +308,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until all brokers are registered at the same time. One whose registration has timed out is missing until its next one.
+    /// Waits until all brokers are registered at the same time. A broker whose registration timed out is missing until it registers again.
     fn wait_for_registration(&self) -> Result<(), HarnessError> {
         let (name_servers, brokers) = (self.name_servers(), self.brokers());
         let registered =
@@ -342,7 +340,7 @@ impl Cluster {
         self.reader.dump(self.namesrv(), topic)
     }
 
-    /// The same for large topics: a line `stored <id> <topic> <body length> <broker> <queue> <offset>` for each message.
+    /// A compact [`dump`](Self::dump) for large topics: one line `stored <id> <topic> <body length> <broker> <queue> <offset>` per message.
     ///
     /// # Errors
     ///
@@ -356,7 +354,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if `folder` has files, or is on another file system.
+    /// [`HarnessError`] if `folder` is not empty, or is on another file system.
     pub fn keep(self, folder: &Path) -> Result<(), HarnessError> {
         drop((self.brokers, self.name_servers, self.reader));
         let moved = fs::create_dir_all(folder).and_then(|()| fs::rename(self.folder.path(), folder));
@@ -410,7 +408,7 @@ fn list(addresses: &[SocketAddr]) -> String {
     addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";")
 }
 
-/// Whether a response of a name server has the address of the broker, or that of its relay.
+/// Whether a name server's response contains the address of the broker or of its relay.
 fn lists_broker(response: &str, broker: SocketAddr) -> bool {
     [broker, Relay::address(broker)].iter().any(|&address| response.contains(&quoted(address)))
 }

@@ -1,4 +1,4 @@
-//! The connections that the system has.
+//! Lists this machine's TCP connections.
 
 use std::{collections::BTreeSet, fs, net::SocketAddr};
 

@@ -52,7 +52,7 @@ impl Distribution {
     fn launch(&self, class: &str, home: &Path) -> Result<Vec<String>, HarnessError> {
         let machine = jvm::arguments(home, &self.class_path());
         let machine = machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?;
-        // Java's client has a thread for the requests of brokers for each processor. With two, it would hide what they do to each other.
+        // Java's client handles broker-initiated requests with one thread per processor. With only two threads, races between those requests would stay hidden.
         Ok(["-Xmx256m", "-XX:ActiveProcessorCount=8"]
             .map(str::to_owned)
             .into_iter()
@@ -74,8 +74,7 @@ impl Distribution {
     }
 }
 
-/// Returns the arguments with which `java` runs the class in the file `source` with the jars of `version`. The class
-/// has the name of the file, and may use those in the files `shared`.
+/// Returns the `java` arguments that run the class in the file `source` with the jars of `version`. The class is named after the file, and may use the classes in the `shared` files.
 ///
 /// Java runs with default settings, except that it logs nothing and keeps its files in `home`. Missing files are
 /// downloaded and compiled.
@@ -173,7 +172,7 @@ fn compile(version: &str, jars: &Path, sources: &[&Path]) -> Result<PathBuf, Har
     })
 }
 
-/// Maven finds no `rocketmq-namesrv` of these versions.
+/// Maven has no `rocketmq-namesrv` artifact for these versions.
 const WITHOUT_NAME_SERVER: [&str; 3] = ["5.3.0", "5.3.1", "5.3.2"];
 
 const FETCH_LIMIT: Duration = Duration::from_secs(600);

@@ -14,7 +14,7 @@ pub enum HarnessError {
         /// Its name.
         program: String,
     },
-    /// A program failed or ended too early.
+    /// A program failed or exited too early.
     #[error("{what} ended with {status}; output:\n{output}")]
     Ended {
         /// The program.
@@ -34,12 +34,12 @@ pub enum HarnessError {
         /// The last state.
         state: String,
     },
-    /// Each start of a server failed for a reason that usually passes, such as a port that another process has taken.
+    /// Every attempt to start a server failed for a normally transient reason, such as a port that another process has taken.
     #[error("each of {starts} starts has failed; output of the last one:\n{output}")]
     NotStarted {
         /// The number of starts.
         starts: u32,
-        /// The output of the last one.
+        /// The output of the last attempt.
         output: String,
     },
     /// Apache's consumer could not read topics.
@@ -83,7 +83,7 @@ pub enum HarnessError {
 }
 
 impl HarnessError {
-    /// For `map_err`. The description is only made if the operation has failed.
+    /// Returns a closure for `map_err`. The description is built only if the operation fails.
     pub(crate) fn io<W: Into<String>>(what: impl FnOnce() -> W) -> impl FnOnce(io::Error) -> Self {
         |source| Self::Io { what: what().into(), source }
     }

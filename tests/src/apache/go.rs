@@ -11,7 +11,7 @@ use super::{
     process::{run, watched},
 };
 
-/// Returns the program of the file `source`, which is compiled once, with the dependencies of the benchmark's Go client.
+/// Compiles the Go file `source` once, with the dependencies of the benchmark's Go client, and returns the executable.
 ///
 /// # Errors
 ///
@@ -20,7 +20,7 @@ pub fn go_program(source: &Path) -> Result<PathBuf, HarnessError> {
     go_program_of_module(source, &Path::new(env!("CARGO_MANIFEST_DIR")).join("bench/go"))
 }
 
-/// The same with the dependencies of the `go.mod` in the folder `module`.
+/// Like [`go_program`], but with the dependencies of the `go.mod` in the folder `module`.
 ///
 /// # Errors
 ///

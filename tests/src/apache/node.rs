@@ -55,15 +55,14 @@ impl BrokerSpec {
         self
     }
 
-    /// Adds options for Java, such as `-Dtls.server.mode=enforcing`.
+    /// Adds JVM options, such as `-Dtls.server.mode=enforcing`.
     #[must_use]
     pub fn with_options(mut self, options: impl IntoIterator<Item = String>) -> Self {
         self.options.extend(options);
         self
     }
 
-    /// Lets each timer of the broker fire up to `slack` late. An idle broker has some thousand timer events per second, which take up to a
-    /// seventh of a processor. It indexes a message, and so delivers it, up to `slack` later.
+    /// Lets the broker's timers fire up to `slack` late. This saves CPU time: an idle broker handles several thousand timer events per second, which use up to a seventh of a core. In exchange, it indexes and delivers messages up to `slack` later.
     #[must_use]
     pub fn with_timer_slack(self, slack: Duration) -> Self {
         Self { timer_slack: slack, ..self }
@@ -75,14 +74,13 @@ impl BrokerSpec {
         self.with("popConsumerKVServiceInit", "true").with("popConsumerKVServiceEnable", "true")
     }
 
-    /// Makes the broker register the address of its [`Relay`](relay::Relay), so that all clients connect to that. The caller opens the relay.
-    /// The requests of the harness do not pass it.
+    /// Makes the broker advertise the address of its [`Relay`](relay::Relay), so that all clients connect through the relay. The caller opens the relay. The harness's own requests bypass it.
     #[must_use]
     pub fn behind_relay(self) -> Self {
         self.with("brokerIP1", relay::IP.to_string())
     }
 
-    /// The same broker inside a proxy in local mode, and the remoting address of that proxy. It opens some time after the broker's.
+    /// Runs this broker inside a local-mode proxy. Also returns the proxy's remoting address, which starts listening some time after the broker's.
     #[must_use]
     pub fn in_proxy(self) -> (Self, SocketAddr) {
         let address = (Ipv4Addr::LOCALHOST, free_port(Ipv4Addr::LOCALHOST)).into();
@@ -198,7 +196,7 @@ impl Node {
     ) -> Result<(), HarnessError> {
         for _ in 0..MAX_STARTS {
             if let NewAddress::AnotherPortOf(ip) = address {
-                // The old process still has its port, so the new one is different.
+                // The old process still holds its port, so the new port is different.
                 self.address = (ip, free_port(ip)).into();
             }
             self.process.kill()?;
@@ -233,7 +231,7 @@ impl Node {
     ) -> Result<Start, HarnessError> {
         let (address, program) = (self.address, self.config.program);
         let check = || {
-            // In this order, so that the output of an ended process is complete.
+            // Check the status first, so that an exited process's output is complete.
             let running = self.process.check_running();
             let output = self.process.output();
             if PASSING_FAILURES.iter().any(|failure| output.contains(failure)) {
@@ -257,7 +255,7 @@ pub(crate) enum NewAddress {
 
 enum Start {
     Ready,
-    /// With one of the [`PASSING_FAILURES`].
+    /// The start failed with one of the transient [`PASSING_FAILURES`].
     Failed,
 }
 
@@ -288,7 +286,7 @@ impl NodeConfig {
             .env("ROCKETMQ_HOME", &self.folder)
             .env("TIMER_SLACK_NS", self.timer_slack.as_nanos().to_string())
             .args(self.program.memory)
-            // By default a server makes itself a key for TLS, which takes longer than the rest of its start. Later options override this.
+            // By default a server generates a TLS key, which takes longer than the rest of its startup. Later options override this.
             .arg("-Dtls.server.mode=disabled")
             .args(machine)
             // Java takes the last value of an option, so these override the defaults of the tests.
@@ -351,7 +349,7 @@ fn proxy_settings(mode: &str, address: SocketAddr) -> Value {
         "localServeAddr": address.ip(), "remotingAccessAddr": address.ip(),
         "remotingListenPort": address.port(), "grpcServerPort": address.port() + 1,
     });
-    // No flow control on a slow machine.
+    // A slow machine must not trigger flow control.
     for queue in ["Send", "Pull", "Heartbeat", "UpdateOffset", "TopicRoute", "Default"] {
         settings[format!("remotingWaitTimeMillsIn{queue}Queue")] = 30_000.into();
     }
@@ -363,9 +361,7 @@ pub(crate) fn controller_address(name_server: SocketAddr) -> SocketAddr {
     (name_server.ip(), name_server.port() + 1).into()
 }
 
-/// A free port of `ip`, with the other ports that a broker uses: two below for its second listener, one above for its slaves.
-/// It is outside the range of ports for outgoing connections, which could take the port while the broker is down. For the
-/// same reason, and because a broker binds its ports seconds later, this process returns no port twice.
+/// Returns a free port on `ip`. The other ports that a broker uses are also free: `port - 2` for its second listener, and `port + 1` for its replicas. The port is outside the ephemeral range, where an outgoing connection could take it while the broker is down. For the same reason, and because a broker binds its ports only seconds later, this process never returns a port twice.
 fn free_port(ip: Ipv4Addr) -> u16 {
     static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -419,20 +415,18 @@ const BROKER_SETTINGS: [(&str, &str); 11] = [
     ("brokerId", "0"),
     ("mappedFileSizeCommitLog", "67108864"),
     ("mappedFileSizeConsumeQueue", "60000"),
-    // Its files would double the memory.
+    // The timer wheel's files would double the memory use.
     ("timerWheelEnable", "false"),
-    // Where it is enabled, an idle broker would compare all of it every second, which takes a fifth of a processor.
+    // If the timer wheel is enabled, an idle broker would scan all of it every second, which uses a fifth of a core.
     ("timerFlushIntervalMs", "60000"),
-    // No flow control on a slow machine: by default, a broker refuses requests that have waited for 200 ms to 5 s.
+    // A slow machine must not trigger flow control: by default, a broker refuses requests that have waited for 200 ms to 5 s.
     ("brokerFastFailureEnable", "false"),
     ("osPageCacheBusyTimeOutMills", "30000"),
     // The default of version 5. Version 4 closes its connection after 6 s, and the name server then forgets the broker.
     ("registerBrokerTimeoutMills", "24000"),
     // A thread of version 5 spins for this time after the start, by default 10 s.
     ("transactionMetricFlushInterval", "500"),
-    // A thread of 5.5.0 spins whenever the last end of a transaction is older than this interval. With the smallest batches, a broker still
-    // records each end at once, and so asks about no ended transaction. This does not suit a high rate of transactions: the thread can miss
-    // a wake-up, and then sleeps for the whole interval.
+    // In 5.5.0, a thread spins whenever the last commit or rollback is older than this interval. With the smallest batch size, the broker still records each decision at once, and so never checks a decided transaction. This does not suit a high transaction rate: the thread can miss a wake-up, and then sleeps for the whole interval.
     ("transactionOpBatchInterval", "86400000"),
     ("transactionOpMsgMaxSize", "1"),
 ];
@@ -444,5 +438,5 @@ const PORTS: u16 = 20_000;
 
 const START_LIMIT: Duration = Duration::from_secs(300);
 const MAX_STARTS: u32 = 5;
-/// Another process has taken a port, or a proxy has missed the fixed 3 s of its first requests on a busy machine.
+/// The output of transient startup failures: another process took a port, or a proxy's first requests exceeded their fixed 3 s timeout on a busy machine.
 const PASSING_FAILURES: [&str; 2] = ["Address already in use", "create system broadcast topic"];

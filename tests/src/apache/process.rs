@@ -1,4 +1,4 @@
-//! A child process that ends when its handle is dropped, or when the test process ends in any way.
+//! A child process that is killed when its handle is dropped, or when the test process exits for any reason.
 
 use std::{
     ffi::OsStr,
@@ -14,12 +14,12 @@ use super::{
     wait::{CheckFailed, wait_until},
 };
 
-/// A running program. Dropping it kills the program and waits for its end.
+/// A running program. Dropping it kills the program and waits for it to exit.
 #[derive(Debug)]
 pub struct Process {
     name: String,
     child: Child,
-    /// Only this process has this end of the pipe. When it is closed, the watcher kills the program.
+    /// Only this process holds the write end of the pipe. When it is closed, the watcher kills the program.
     watcher_pipe: ChildStdin,
     folder: PathBuf,
     commands: File,
@@ -55,7 +55,7 @@ impl Process {
         self.child.id()
     }
 
-    /// Kills the program and waits for its end. It may have ended before.
+    /// Kills the program and waits for it to exit. It may already have exited.
     ///
     /// # Errors
     ///
@@ -64,11 +64,11 @@ impl Process {
         self.end().map_err(HarnessError::io(|| format!("kill {}", self.name)))
     }
 
-    /// Asks the program to end, and waits for that.
+    /// Sends SIGTERM, and waits for the program to exit.
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended before, or does not end within a minute.
+    /// [`HarnessError`] if it has already exited, or does not exit within a minute.
     pub fn terminate(&mut self) -> Result<(), HarnessError> {
         self.signal("TERM")?;
         let name = self.name.clone();
@@ -81,7 +81,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended, or is not stopped within a minute.
+    /// [`HarnessError`] if it has exited, or is not stopped within a minute.
     pub fn freeze(&mut self) -> Result<(), HarnessError> {
         self.signal("STOP")?;
         // The signal takes effect later.
@@ -95,16 +95,16 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended.
+    /// [`HarnessError`] if it has exited.
     pub fn thaw(&mut self) -> Result<(), HarnessError> {
         self.signal("CONT")
     }
 
-    /// Fails with the output of the program if it has ended.
+    /// Checks that the program is still running.
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended.
+    /// [`HarnessError`] with the program's output if it has exited.
     pub fn check_running(&mut self) -> Result<(), HarnessError> {
         self.try_wait()?.map_or(Ok(()), |status| Err(self.ended(status)))
     }
@@ -140,7 +140,7 @@ impl Process {
         String::from_utf8_lossy(&self.printed(STDERR)).into_owned()
     }
 
-    /// Appends a line to the file that the program finds in its variable `COMMANDS`. Standard input belongs to the watcher.
+    /// Appends a line to the file named by the program's `COMMANDS` environment variable. Standard input is reserved for the watcher.
     ///
     /// # Errors
     ///
@@ -153,7 +153,7 @@ impl Process {
         fs::read(self.folder.join(file)).unwrap_or_default()
     }
 
-    /// Sends a signal to the program. After its end, the process id may belong to another process.
+    /// Sends a signal if the program is still running. After it has exited, its id may belong to another process.
     fn signal(&mut self, signal: &str) -> Result<(), HarnessError> {
         self.check_running()?;
         let mut kill = Command::new("sh");
@@ -196,7 +196,7 @@ impl Process {
     /// process with the same id.
     fn end(&mut self) -> io::Result<()> {
         self.child.kill()?;
-        // It fails if the watcher has already ended.
+        // The write fails if the watcher has already exited.
         let _ = self.watcher_pipe.write_all(b"\n");
         self.child.wait().map(drop)
     }
@@ -220,7 +220,7 @@ pub(crate) fn watched(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Runs a command from [`watched`] to its end, and returns its standard output.
+/// Runs a command from [`watched`] to completion, and returns its standard output.
 pub(crate) fn run(
     name: &str,
     command: Command,
@@ -249,10 +249,10 @@ exec "$@" </dev/null 3<&-
 /// The exit status of a shell that cannot find the program.
 const NOT_FOUND: i32 = 127;
 
-/// The time until all threads are stopped.
+/// How long to wait for all threads to stop after SIGSTOP.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The time until a program has ended that was asked to. A broker takes up to 20 seconds.
+/// How long to wait for an exit after SIGTERM. A broker takes up to 20 seconds.
 const EXIT_LIMIT: Duration = Duration::from_secs(60);
 
 const COMMANDS: &str = "commands";

@@ -1,4 +1,4 @@
-//! Requests of the harness, each on a connection of its own.
+//! The harness's own requests, each on a new connection.
 
 use std::{
     io::{self, Read, Write},
@@ -27,7 +27,7 @@ pub(crate) fn call(
     let (header, body) =
         split(&frame).map_err(HarnessError::io(|| format!("read the response of {peer}")))?;
     let header: Header = serde_json::from_slice(header).map_err(|source| HarnessError::Json {
-        what: "the header of an response",
+        what: "the header of a response",
         text: String::from_utf8_lossy(header).into_owned(),
         source,
     })?;

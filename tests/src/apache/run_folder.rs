@@ -13,12 +13,12 @@ use super::{cache, error::HarnessError};
 #[derive(Debug)]
 pub(crate) struct RunFolder {
     path: PathBuf,
-    /// Locked until the end of the process, however it ends.
+    /// Stays locked until this value is dropped or the process exits, for whatever reason.
     _lock: File,
 }
 
 impl RunFolder {
-    /// Creates a folder, and removes those of processes that have ended.
+    /// Creates a folder, and removes the folders of processes that have exited.
     pub(crate) fn new() -> Result<Self, HarnessError> {
         let _cache = cache::lock()?;
         let runs = cache::folder().join("run");

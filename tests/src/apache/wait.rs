@@ -9,7 +9,7 @@ use super::error::HarnessError;
 
 /// The result of a check that has not succeeded.
 pub(crate) enum CheckFailed {
-    /// Not yet. It contains the present state.
+    /// The check may still succeed. Contains a description of the current state.
     NotYet(String),
     /// The check cannot succeed any more.
     Final(HarnessError),
@@ -27,7 +27,7 @@ impl From<HarnessError> for CheckFailed {
     }
 }
 
-/// Calls `check` until it succeeds or `limit` has passed. The error of `check` is the present state. It blocks.
+/// Blocks, calling `check` until it succeeds or `limit` has passed. An error from `check` describes the current state.
 ///
 /// # Errors
 ///
@@ -40,7 +40,7 @@ pub fn wait_for<T>(
     wait_until(|| what.to_owned(), limit, || Ok(check()?))
 }
 
-/// The same with a check that can fail for good.
+/// Like [`wait_for`], but the check can also fail permanently.
 pub(crate) fn wait_until<T>(
     what: impl FnOnce() -> String,
     limit: Duration,

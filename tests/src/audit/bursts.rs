@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{duplicates::Duplicate, timeline::SECOND};
 
-/// One line for the duplicates that have the same cause, members and queue, and follow each other closely.
+/// Returns one line per burst: duplicates with the same cause, members and queue that follow each other closely.
 pub(super) fn list<'a>(duplicates: impl Iterator<Item = Duplicate<'a>>) -> String {
     let mut kinds = BTreeMap::<_, Vec<_>>::new();
     for duplicate in duplicates {

@@ -1,10 +1,10 @@
-//! The stored copies of a message, and the calls of handlers that they have had in one group. Times are microseconds since 1970.
+//! A message's stored copies, and its handler calls in one group. Times are microseconds since the Unix epoch.
 
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// In the order in which they began.
+    /// The calls, ordered by start time.
     pub(super) all: Vec<Call>,
     /// Whether the message is a dead letter of the group.
     pub(super) is_dead: bool,
@@ -18,7 +18,7 @@ pub(super) struct Call {
     pub(super) ended: u64,
     pub(super) attempt: u32,
     pub(super) has_failed: bool,
-    /// In the topic, or in the retry topic of the group.
+    /// Where the delivered copy is stored: in the topic, or in the group's retry topic.
     pub(super) place: Place,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Record {
 /// Where a copy of a message is stored within a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
-    /// The name of the broker, and the id.
+    /// The broker name and the queue id.
     pub(super) queue: (&'static str, u32),
     pub(super) offset: u64,
 }
@@ -50,7 +50,7 @@ impl Calls {
         self.all.iter().filter(|call| !call.has_failed).count()
     }
 
-    /// 0 if no call has failed.
+    /// The highest attempt number that failed, or 0 if no call failed.
     pub(super) fn last_failed_attempt(&self) -> u32 {
         self.all.iter().filter(|call| call.has_failed).map(|call| call.attempt).max().unwrap_or(0)
     }
@@ -59,7 +59,7 @@ impl Calls {
         self.all.first().map(|call| call.began)
     }
 
-    /// When a call has first ended with success.
+    /// When the first successful call finished.
     pub(super) fn first_handled(&self) -> Option<u64> {
         self.all.iter().filter(|call| !call.has_failed).map(|call| call.ended).min()
     }

@@ -1,7 +1,6 @@
-//! Finds the cause of each duplicate: a call of a handler that succeeds after another one has, for the same message and group.
+//! Finds the cause of each duplicate: a second successful handler call for the same message and group.
 //!
-//! The evidence is who made the two calls and when, which stored copy each call had, and what the [`Timeline`] has for that
-//! member, broker and queue. A fault explains only the messages that were handled just before it or during it.
+//! The evidence is which members made the two calls and when, which stored copy each call received, and what the [`Timeline`] records for that member, broker and queue. A fault explains only the messages that were handled just before or during it.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +13,7 @@ use super::{
 pub(super) enum Cause {
     /// The producer has stored two copies, and has reported an attempt with an unknown outcome.
     SentTwice,
-    /// The broker has asked about a transaction that was committed, and has stored a copy for the answer.
+    /// The broker checked an already committed transaction, and stored another copy for the response.
     CheckedAgain,
     /// An operator has moved the queue back to before the message.
     Rewound,
@@ -25,11 +24,11 @@ pub(super) enum Cause {
     /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible time, or was killed before it had
     /// saved that match.
     AckOverlooked,
-    /// A cut or a freeze has held up an ack, the return of a failed message, or the commit of a queue that then changed its owner.
+    /// A cut or a freeze delayed an ack, the return of a failed message, or the commit of a queue that then changed owner.
     Unreachable,
     /// Java's member has taken the queue without waiting for the commit of the previous owner.
     TakenByJava,
-    /// The queue was taken from Java's member, which holds no lock until it has committed.
+    /// The queue was taken from a Java member, which does not hold a lock while its final commit is pending.
     TakenFromJava,
 }
 
@@ -56,9 +55,9 @@ pub(super) struct MessageHistory<'a> {
     pub(super) id: &'a str,
     pub(super) topic: &'a str,
     pub(super) group: &'a str,
-    /// In the order in which they began.
+    /// The handler calls, ordered by start time.
     pub(super) calls: &'a [Call],
-    /// The copies in the topic. A call with another place has had a copy in the retry topic.
+    /// The copies in the topic. A call at any other place received a copy from the retry topic.
     pub(super) copies: &'a [Record],
     pub(super) cause_of_copies: Option<Cause>,
     pub(super) timeline: &'a Timeline,
@@ -80,7 +79,7 @@ impl<'a> MessageHistory<'a> {
         Duplicate { id: self.id, group: self.group, queue: self.queue(later), earlier, later, cause }
     }
 
-    /// The last call before `index` with the same copy and outcome. One in the same ownership goes first: no hand-over excuses that.
+    /// The last call before `index` with the same copy and outcome. A call in the same ownership period takes precedence, because no hand-over can excuse that duplicate.
     fn previous_read(self, index: usize) -> Option<&'a Call> {
         let later = &self.calls[index];
         let reads = self.calls[..index]
@@ -109,8 +108,7 @@ impl<'a> MessageHistory<'a> {
             .or_else(|| self.calls[..index].iter().find_map(|it| self.ack_overlooked(it, later)))
     }
 
-    /// A broker's timer releases the record of a POP a second before the ack. After a pause of the broker, that record can look overdue by
-    /// the clock while the ack is still on its way (`PopReviveService`).
+    /// A broker's timer releases a POP's checkpoint record a second before its ack. After the broker was paused, the record can look overdue while the ack is still pending (`PopReviveService`).
     fn ack_overlooked(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let due = earlier.began + INVISIBLE;
         let has_fault = |kind: FaultKind, until: u64| {
@@ -118,14 +116,13 @@ impl<'a> MessageHistory<'a> {
             faults.any(|it| it.kind == kind && it.began <= later.began)
         };
         let matched = due + IN_FLIGHT;
-        // A broker that is killed before it has saved its progress matches them again after its restart, when both are overdue.
+        // A broker that is killed before saving its progress matches the record and the ack again after its restart, when both are overdue.
         let is_explained = self.group == POP_GROUP
             && (has_fault(FaultKind::Frozen, matched) || has_fault(FaultKind::Killed, matched + SAVE));
         is_explained.then_some(Cause::AckOverlooked)
     }
 
-    /// A broker that is killed in a POP keeps its record of the delivery and loses the offset. After its restart it delivers the message
-    /// from the topic, and as a retry. That retry comes too early to stem from the other delivery.
+    /// A broker that is killed during a POP keeps its delivery record but loses the offset. After restarting, it delivers the message both from the topic and as a retry. That retry is recognisable because it comes too early to result from the other delivery.
     fn popped_at_kill(self, later: &Call) -> Option<Cause> {
         let first = &self.calls[0];
         let mut faults =
@@ -145,7 +142,7 @@ impl<'a> MessageHistory<'a> {
         if self.group == POP_GROUP {
             killed.filter(|&cause| cause == Cause::BrokerKilled)
         } else if self.has_kept_queue(earlier, later) {
-            // The member knows its own position, so a broker that has lost offsets is no cause.
+            // The member knows its own position, so a broker's lost offsets do not explain the duplicate.
             None
         } else {
             killed.or_else(|| self.handed_over(earlier, later)).or_else(|| self.unreachable(earlier, later))
@@ -161,7 +158,7 @@ impl<'a> MessageHistory<'a> {
         })
     }
 
-    /// The kill that came before the broker had saved that `earlier` was finished.
+    /// Looks for a kill of the broker or the member before the broker had saved the completion of `earlier`.
     fn killed(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let is_killed = |name, within: u64| {
             let time = earlier.began..=later.began.min(earlier.ended + within);
@@ -183,7 +180,7 @@ impl<'a> MessageHistory<'a> {
         self.obstacles(earlier).any(|fault| fault.began <= later.began).then_some(Cause::Unreachable)
     }
 
-    /// The cuts and freezes between the member of `call` and its broker while the commit or ack was due. Java's connections are never cut.
+    /// The cuts and freezes between the member of `call` and its broker while the commit or ack was pending. Java's connections are never cut.
     fn obstacles(self, call: &Call) -> impl Iterator<Item = &'a Fault> {
         let time = call.began..=call.ended + COMMIT;
         let faults =
@@ -192,7 +189,7 @@ impl<'a> MessageHistory<'a> {
             .filter(|it| it.kind == FaultKind::Frozen || it.kind == FaultKind::Cut && !is_java(&call.member))
     }
 
-    /// A hand-over explains the calls whose commit was still due, and those that both owners make until they agree.
+    /// A hand-over involving Java explains calls whose commit was still pending, and calls that both owners make until their assignments agree.
     fn handed_over(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let mut owners = [self.ownership(earlier)?, self.ownership(later)?];
         owners.sort_by_key(|ownership| ownership.began);
@@ -204,12 +201,12 @@ impl<'a> MessageHistory<'a> {
         } else if old != new && is_near && is_java(&old.member) {
             Some(Cause::TakenFromJava)
         } else {
-            // Java's member has had the queue in between, and has committed the earlier offset at which it began.
+            // A Java member may have owned the queue in between, and committed the earlier offset at which it started.
             self.has_java_taken_between(earlier, later).then_some(Cause::TakenByJava)
         }
     }
 
-    /// Whether a third ownership, of Java's member, has begun before the commit of `earlier` was due, and has outlasted that call.
+    /// Whether a Java member became a third owner before the commit of `earlier` was due, and did not give up the queue before that call.
     fn has_java_taken_between(self, earlier: &Call, later: &Call) -> bool {
         let latest = later.began.min(earlier.ended + COMMIT);
         let of_calls = [self.ownership(earlier), self.ownership(later)];
@@ -236,7 +233,7 @@ impl<'a> MessageHistory<'a> {
         self.copies.iter().all(|copy| copy.place != call.place)
     }
 
-    /// The ownership in which `call` was made: the nearest in time, since members report their queues a little late.
+    /// The ownership period in which `call` was made. The nearest period is used, because members report their queues slightly late.
     fn ownership(self, call: &Call) -> Option<&'a Ownership> {
         let all = self.timeline.ownerships(self.group, &self.queue(call));
         let own = all.filter(|it| *it.member == *call.member && it.began <= call.began + IN_FLIGHT);
@@ -255,7 +252,7 @@ impl<'a> MessageHistory<'a> {
 
 /// The group of `PopConsumer`s, whose position the broker keeps.
 const POP_GROUP: &str = "pop";
-/// The invisible time of that group.
+/// The POP group's invisible time.
 const INVISIBLE: u64 = 20 * SECOND;
 /// Within this time of a change, all members have looked up the routes again.
 const RECOVERY: u64 = 30 * SECOND + IN_FLIGHT;
@@ -293,7 +290,7 @@ mod tests {
         ledger.duplicates().map(|duplicate| duplicate.cause).collect()
     }
 
-    /// `run` has one duplicate with `cause`. After each of the `changes` to its text, that duplicate has no cause.
+    /// Asserts that `run` has one duplicate with `cause`, and that each of the text `changes` leaves that duplicate unexplained.
     #[track_caller]
     fn assert_needs(cause: Cause, run: &str, changes: &[(&str, &str)]) {
         assert_eq!(causes(run), [Some(cause)]);

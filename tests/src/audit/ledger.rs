@@ -1,4 +1,4 @@
-//! What became of each message of the soak, compact enough for millions of them.
+//! Records what happened to each message of the soak test, compactly enough for millions of messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -16,13 +16,13 @@ use super::{
 };
 use crate::member::MAX_ATTEMPTS;
 
-/// Collects the lines of each process in their order: those of [members](crate::member), which are named `<group>.<process>`, and
+/// Collects each process's output lines in order. It accepts the lines of [members](crate::member), which are named `<group>.<process>`, and these:
 ///
 /// - `sent <id> <topic> <length> <most copies> <turn> <outcome>`, where the outcome is `at <broker> <queue> <offset>` or a certainty. The turn
 ///   is `-`, or `<key>/<series>/<index>` for an ordered message. A series ends where the application resumes the key.
 ///   The outcome of a transaction is `transaction <Commit or Rollback> <Ended, Dropped, Orphaned or Failed>`.
 /// - `checked <id>`: a checker has found the decision
-/// - `answered <id> <broker> <queue> <offset>`: a broker has got a commit for its check of the undecided message at that place
+/// - `answered <id> <broker> <queue> <offset>`: a broker received a commit in response to its check of the half message at that place
 /// - `asked <body> reply <body>`, or `asked <body> failed`
 /// - `fault <began> <ended> <kind> <target>`
 /// - `calm`: no operation in a later line may fail.
@@ -61,11 +61,11 @@ struct Entry {
     id: Box<str>,
     sent: Option<Sent>,
     copies: Vec<Record>,
-    /// The calls of checkers that have found its decision.
+    /// The number of transaction checker calls that found the decision.
     checks: usize,
-    /// The checks that were answered with a commit.
+    /// The transaction checks whose response was a commit.
     answers: BTreeSet<Place>,
-    /// Of the two groups of its topic.
+    /// The handler calls in each of the topic's two groups.
     calls: [Calls; 2],
 }
 
@@ -81,7 +81,7 @@ struct Sent {
 #[derive(Debug)]
 enum SendOutcome {
     Receipt(Place),
-    /// With the name of the certainty.
+    /// The send failed with this certainty.
     Failed(&'static str),
     Transaction(Transaction),
 }
@@ -94,7 +94,7 @@ struct Turn {
 }
 
 impl Ledger {
-    /// Each topic has two groups that must get all its messages, those with a key in their order.
+    /// Creates a ledger. Each topic has two groups, which must receive all its messages, and keyed messages in order.
     #[must_use]
     pub fn new(
         topics: &'static [(&'static str, [&'static str; 2])],
@@ -152,14 +152,13 @@ impl Ledger {
         Some(())
     }
 
-    /// The number of stored messages that some group has neither handled, nor failed in their last attempt, and of transactions
-    /// that wait for a check.
+    /// The number of stored messages that some group has neither handled nor failed on the last attempt, plus the transactions that are waiting for a check.
     pub fn unfinished(&mut self) -> usize {
         self.open.retain(|&index| self.entries[index].is_unfinished());
         self.open.len()
     }
 
-    /// The number of dead letters that are due, and not recorded.
+    /// The number of dead letters that are expected but not yet recorded.
     #[must_use]
     pub fn missing_dead_letters(&self) -> usize {
         let calls = self.entries.iter().flat_map(|entry| &entry.calls);
@@ -168,13 +167,13 @@ impl Ledger {
             .count()
     }
 
-    /// A line for the duplicates with the same cause, members and queue, in the order of time.
+    /// One line per burst of duplicates with the same cause, members and queue, in chronological order.
     #[must_use]
     pub fn bursts(&self) -> String {
         bursts::list(self.duplicates())
     }
 
-    /// Judges all messages.
+    /// Audits all messages.
     #[must_use]
     pub fn findings(&self) -> Findings {
         let mut findings = self.line_findings.clone();
@@ -376,7 +375,7 @@ impl Entry {
         Some(transaction)
     }
 
-    /// What accounts for all copies in the topic, if there are several.
+    /// The cause that accounts for all copies in the topic, if there are several.
     fn cause_of_copies(&self, sent: &Sent) -> Option<Cause> {
         if self.copies.len() <= sent.max_copies {
             return Some(Cause::SentTwice);
@@ -397,7 +396,7 @@ impl Entry {
 
     fn check_copies(&self, sent: &Sent) -> Option<Finding> {
         let finding = match &sent.outcome {
-            // A repeated commit also stores a copy. The causes of duplicates account for those.
+            // A second commit also stores a copy. The duplicate audit accounts for those copies.
             SendOutcome::Transaction(transaction) => transaction.check(self.copies.len(), self.checks),
             SendOutcome::Receipt(place) if self.copies.iter().all(|copy| copy.place != *place) => {
                 Some(Finding::NotStored)

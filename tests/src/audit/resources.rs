@@ -1,8 +1,8 @@
-//! What a process holds at rest.
+//! The resources that an idle process holds.
 
 use std::fmt;
 
-/// A sample of a process.
+/// One sample of a process's resource use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resources {
     /// Allocated and not freed.
@@ -16,10 +16,10 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// The growth that is no leak. Buffers and tables keep the capacity of their busiest moment.
+    /// The growth that does not count as a leak. Buffers and tables keep their peak capacity.
     pub const TOLERANCE: Self = Self { heap_kib: 2 << 10, resident_kib: 16 << 10, tasks: 0, sockets: 0 };
 
-    /// The median of each figure, which leaves out heartbeats and commits in flight.
+    /// The median of each figure, which filters out heartbeats and commits in flight.
     ///
     /// # Panics
     ///

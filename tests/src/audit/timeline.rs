@@ -2,7 +2,7 @@
 //!
 //! | fault | target |
 //! |---|---|
-//! | `killed`, `frozen` | `name-server`, a broker, or a process, with which the names of its members end |
+//! | `killed`, `frozen` | `name-server`, a broker, or a process (the suffix of its members' names) |
 //! | `cut` | a broker, which our services could not reach |
 //! | `left` | a process that has shut down. That ends its ownerships, and explains no duplicate. |
 //! | `rewound` | `<group> <queue> <offset>` |
@@ -35,7 +35,7 @@ pub(super) enum FaultKind {
     Rewound { queue: String, offset: u64 },
 }
 
-/// The time for which a member has reported a queue as its own.
+/// A period during which a member reported that it owned a queue.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Ownership {
     pub(super) member: String,
@@ -45,7 +45,7 @@ pub(super) struct Ownership {
 }
 
 impl Timeline {
-    /// Reads `<began> <ended> <fault> <target>`. The end of a process has to follow the shares of that process.
+    /// Parses `<began> <ended> <fault> <target>`. A process's exit must be recorded after all its ownership reports.
     pub(super) fn record_fault(&mut self, words: &[&str]) -> Option<()> {
         let [began, ended, kind, target, ref details @ ..] = *words else { return None };
         let began = began.parse().ok()?;

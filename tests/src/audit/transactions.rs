@@ -12,7 +12,7 @@ pub(super) struct Transaction {
 /// What the application has done with a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handling {
-    /// It has told the broker its decision, or tried to.
+    /// It sent its decision to the broker, or tried to.
     Ended,
     /// It has dropped the transaction.
     Dropped,
@@ -41,7 +41,7 @@ impl Transaction {
         matches!(self.handling, Handling::Dropped | Handling::Orphaned)
     }
 
-    /// Judges the number of copies in the topic, and that of the calls of checkers.
+    /// Checks the number of copies in the topic and the number of checker calls.
     pub(super) const fn check(&self, copies: usize, checks: usize) -> Option<Finding> {
         match (self.is_committed, copies) {
             (true, 0) => Some(Finding::CommitLost),
@@ -51,7 +51,7 @@ impl Transaction {
         }
     }
 
-    /// The row of the counts to which the transaction belongs.
+    /// The label under which the report counts this transaction.
     pub(super) fn kind(&self) -> String {
         let decision = if self.is_committed { "committed" } else { "rolled back" };
         format!("transaction, {decision}, {:?}", self.handling)

@@ -1,4 +1,4 @@
-//! A consumer in a process of its own, which a test can suspend and kill.
+//! A consumer in a separate process, which a test can suspend and kill.
 //!
 //! The arguments are a name server, a consumer group, a topic and the invisible time in seconds. Each received message and each ack is a line
 //! on standard output. It begins with the time in microseconds since 1970.

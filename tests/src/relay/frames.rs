@@ -1,4 +1,4 @@
-//! Forwards a connection frame by frame, so that a filter can hold, change, lose or answer each.
+//! Forwards a connection frame by frame, so that a filter can delay, change, drop or respond to each frame.
 
 use std::{
     fmt::Debug,
@@ -14,9 +14,9 @@ use std::{
 
 use super::{Direction, MAX_CHUNKS, RelayShared, Sockets, close};
 
-/// Decides on the frames of all connections of a relay.
+/// Decides what happens to each frame on a relay's connections.
 pub trait FrameFilter: Debug + Send + Sync {
-    /// Gets a whole frame, with its length. While this call blocks, the relay reads nothing more from that socket.
+    /// Receives a whole frame, including its length prefix. While this call blocks, the relay reads nothing more from that socket.
     fn decide(&self, direction: Direction, frame: Vec<u8>) -> FrameFate;
 
     /// The size of the receive buffer for each client in bytes. With `None`, the system chooses it.
@@ -38,7 +38,7 @@ pub enum FrameFate {
 
 /// Forwards both directions until their streams end or fail.
 pub(super) fn forward(relay: &RelayShared, filter: &dyn FrameFilter, sockets: &Sockets) {
-    // An answer shares its socket with the frames of the other direction, so each write takes a lock.
+    // A filter's response shares its socket with the other direction's frames, so each write takes a lock.
     let outputs = sockets.each_ref().map(Mutex::new);
     thread::scope(|scope| {
         for direction in [Direction::Requests, Direction::Responses] {

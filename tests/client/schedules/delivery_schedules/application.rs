@@ -1,4 +1,4 @@
-//! The handler of all consumers, which tells the judge what it is given.
+//! The message handler of all simulated consumers. It reports every delivery to the invariant checker.
 
 mod cut_off;
 mod unfinished;
@@ -36,17 +36,17 @@ use crate::support::{
 /// What the handler does with a message.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fate {
-    /// It fails this often, and then succeeds.
+    /// The handler fails this many times, and then succeeds.
     Fails(u32),
-    /// It has to become a dead letter.
+    /// The handler always fails, so the message must be dead-lettered.
     Poison,
-    /// Its handler does not end until it gets another fate.
+    /// The handler hangs until the message is given another fate.
     Hangs,
-    /// Its first call takes this time.
+    /// The first handler call takes this long.
     Takes(Duration),
 }
 
-/// What all processes share.
+/// The application state that all processes share.
 pub(super) struct Application {
     pub(super) seed: u64,
     pub(super) profile: Profile,
@@ -57,13 +57,13 @@ pub(super) struct Application {
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
-    /// The process and the record of each failed call, until one succeeds there.
+    /// The process and record of each failed handler call. An entry is removed when the record succeeds in that process.
     failing: Mutex<BTreeSet<(usize, usize)>>,
     /// Whether handlers wait before they do anything with their message.
     is_blocked: watch::Sender<bool>,
-    /// Until then, each handler fails.
+    /// Every handler call fails until this instant.
     fails_until: Mutex<Instant>,
-    /// For the offsets of broadcasting members.
+    /// Holds the offset files of broadcasting members.
     folder: OnceLock<TempDir>,
 }
 
@@ -89,7 +89,7 @@ impl Application {
         lock(&self.judge)
     }
 
-    /// The file of a new broadcasting member. It is a copy of the last one, since a simulated crash does not free that file's lock.
+    /// The offset file for a new broadcasting member. It is a copy of the previous member's file, because a simulated crash does not release the file lock.
     pub(super) fn offset_file(&self, process: usize) -> PathBuf {
         let folder = self.folder.get_or_init(|| tempdir().expect("a folder"));
         let file = |process: usize| folder.path().join(format!("{process}.json"));
@@ -130,14 +130,14 @@ pub(super) struct Handler {
     pub(super) application: Arc<Application>,
     pub(super) process: usize,
     pub(super) group: Group,
-    /// That with which the consumer is started.
+    /// The consumer's initial concurrency.
     pub(super) concurrency: usize,
     handover_timeout: Duration,
     pub(super) limits: Mutex<LimitWatch>,
     pub(super) member_id: OnceLock<String>,
-    /// How often the consumer has taken each queue.
+    /// How many times each queue has been assigned to the consumer.
     assignments: Mutex<BTreeMap<MessageQueue, usize>>,
-    /// From when on the end of the process may stop a call.
+    /// The earliest instant at which the process's exit may cancel a handler call.
     stops_at: Mutex<Option<Instant>>,
     rng: Mutex<Rng>,
 }
@@ -182,7 +182,7 @@ impl Handler {
         }
     }
 
-    /// Reports a delivery.
+    /// Reports a delivery to the invariant checker.
     pub(super) fn receive(&self, received: &ReceivedMessage) -> Taken {
         let record = record_of(received);
         let mut brokers = self.application.cluster.brokers();
@@ -202,19 +202,19 @@ impl Handler {
         if self.group.kind == Kind::OrderedPop {
             judge.check_queue_order(&brokers, record);
         }
-        // Each delivery needs a commit of its own.
+        // A redelivered message counts as uncommitted until it is committed again.
         brokers.reopen(queue, offset as usize..offset as usize + 1);
         drop((brokers, judge));
-        // A start or a reset leaves messages unfinished for good.
+        // In the brokers profile, a start position or a reset can skip messages, which then never finish.
         if self.group.kind.is_ordered() && self.application.profile != Profile::Brokers {
             self.check_order(record, offset as usize);
         }
         Taken { message, record, offset }
     }
 
-    /// Reports a call, which runs until the returned value is dropped. Those for batches are not judged: failed ones have further calls.
+    /// Checks a new handler call against the consumer's limits. The call counts as running until the returned value is dropped. Batch handlers are not checked, because a failed batch causes extra calls.
     pub(super) fn check_limits(&self) -> Option<Arc<()>> {
-        // Before a hand-over, any number of overtaken messages is delivered at once.
+        // Before a hand-over, a key-ordered member delivers all overtaken messages at once, regardless of the rate limit.
         let may_exceed_rate = self.group.kind == Kind::KeyOrderedGroup;
         let call = self.group.batch.is_none().then(|| lock(&self.limits).begin(may_exceed_rate))?;
         call.map_err(|case| self.application.judge().report(Violation::Limit, case)).ok()
@@ -244,7 +244,7 @@ impl Handler {
         }
     }
 
-    /// Processes all of `batch`, or none if one of them fails.
+    /// Processes `batch`, which fails as a whole if any of its messages fails.
     pub(super) async fn process(self: Arc<Self>, batch: Vec<Taken>) -> Result<(), HandlerError> {
         let application = &self.application;
         let call = self.begin_call(batch[0]);
@@ -278,7 +278,7 @@ impl Handler {
         if application.defect == Some(Defect::AckOfFailures) { Ok(()) } else { Err(error) }
     }
 
-    /// Takes the time of a call: 75 ms on average, unless the fate of a message says otherwise.
+    /// Simulates the handler's work: 75 ms on average, unless a message's fate says otherwise.
     async fn work(&self, batch: &[Taken]) {
         let application = &self.application;
         let mut rng = lock(&self.rng).fork();
@@ -311,7 +311,7 @@ impl Handler {
                 application.set_fate(message, Fate::Fails(times - 1));
                 Some("no stock".into())
             }
-            // Ordered members have no limit of attempts, and the default one of the others takes hours.
+            // Dead-letter explicitly: ordered members retry without limit, and a service's default attempt limit takes hours to reach.
             Fate::Poison if self.group.kind.is_ordered() || application.profile == Profile::Service => {
                 Some(HandlerError::dead_letter("invalid"))
             }

@@ -1,4 +1,4 @@
-//! A consumer of any kind, with the settings and the loop that its schedule asks for.
+//! Builds and runs a consumer of any kind, with the settings and receive loop that the schedule specifies.
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -20,13 +20,13 @@ use crate::support::{
     values::{SECOND, count},
 };
 
-/// Few enough for a backlog to fill the buffer.
+/// A buffer size, in messages, that is small enough for a backlog to fill.
 pub(super) const SMALL_BUFFER: usize = 32;
 
-/// The default of a member.
+/// A group member's default `handover_timeout`.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Settings with which a short schedule reaches the limits of a consumer. A service has none.
+/// Settings that let a short schedule reach a consumer's limits. The service profile uses the defaults instead.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tuning {
     pub(super) buffered: usize,
@@ -86,7 +86,7 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
     AnyConsumer::Group(member)
 }
 
-/// Calls `start` until a call of any consumer has succeeded. Then consumes, and answers requests with `replier`.
+/// Retries `start` until it has succeeded for any consumer. Then consumes messages, and replies to requests with `replier`.
 pub(super) async fn run(consumer: AnyConsumer, handler: Arc<Handler>, replier: Option<Producer>) {
     let Handler { application, process, .. } = &*handler;
     while !*application.has_started.borrow() {
@@ -111,7 +111,7 @@ pub(super) async fn run(consumer: AnyConsumer, handler: Arc<Handler>, replier: O
     }
 }
 
-/// With `None`, the consumer gets its first settings back.
+/// Applies `limits` to the consumer. `None` restores its initial settings.
 pub(super) fn limit(consumer: &AnyConsumer, handler: &Handler, limits: Option<Limits>) {
     lock(&handler.limits).set(limits);
     let rate = limits.and_then(|limits| NonZeroU32::new(limits.rate));
@@ -150,7 +150,7 @@ fn call(
     }
 }
 
-/// Keeps a failed message, and repeats it until it succeeds.
+/// Consumes with `receive`, and retries each failed message until it succeeds.
 async fn receive_all(consumer: &PullConsumer, handler: &Arc<Handler>) -> Result<(), ReceiveError> {
     let mut tasks = JoinSet::new();
     loop {
@@ -165,7 +165,7 @@ async fn receive_all(consumer: &PullConsumer, handler: &Arc<Handler>) -> Result<
         };
         let handler = Arc::clone(handler);
         let taken = handler.receive(pulled.message());
-        // The concurrency is only that of `run`.
+        // The concurrency limit applies only to `run`, so this call does not count as running.
         drop(handler.check_limits());
         tasks.spawn(async move {
             while Arc::clone(&handler).process(vec![taken]).await.is_err() {

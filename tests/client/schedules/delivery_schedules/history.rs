@@ -1,6 +1,6 @@
-//! What has happened in a simulation: its own events and the log of its clients, with their simulated times.
+//! The history of a simulation run: its own events and its clients' log lines, with simulated timestamps.
 //!
-//! The message with the number 17 is called `m17`.
+//! Message number 17 appears as `m17`.
 
 use std::{
     env,
@@ -20,7 +20,7 @@ use crate::support::{group_brokers::Brokers, network::lock};
 pub(super) struct History {
     began: Instant,
     lines: Arc<Mutex<Vec<String>>>,
-    /// The file that `HISTORY` names. It also has the lines that were taken.
+    /// The file that `HISTORY` names. Unlike `lines`, it is never cleared.
     file: Option<Arc<File>>,
 }
 
@@ -44,19 +44,19 @@ impl History {
         lock(&self.lines).push(line);
     }
 
-    /// The number of lines that have `text`.
+    /// The number of lines that contain `text`.
     pub(super) fn count(&self, text: &str) -> usize {
         lock(&self.lines).iter().filter(|line| line.contains(text)).count()
     }
 
-    /// The seconds since the beginning, as the lines have them.
+    /// Formats `at` as a history timestamp: seconds since the start of the run.
     fn time(&self, at: Instant) -> String {
         format!("{:.3}", (at - self.began).as_secs_f64())
     }
 
-    /// Adds the log of this thread, until the guard is dropped. `LEVEL=debug` in the environment also shows each request.
+    /// Captures this thread's log until the guard is dropped. Set `LEVEL=debug` to include every request.
     pub(super) fn capture_log(&self) -> DefaultGuard {
-        // Once a sink has existed, tracing no longer caches the interest of one thread for all.
+        // Installing a sink once stops `tracing` from caching one thread's callsite interest for all threads.
         drop(LogSink::install());
         let history = self.clone();
         let level =
@@ -69,7 +69,7 @@ impl History {
         tracing::subscriber::set_default(subscriber.with_writer(move || history.clone()).finish())
     }
 
-    /// The history of the message that the first violation in `lines` names, as the application and the brokers have seen it.
+    /// The history of the message involved in the first violation in `lines`, as the application and the brokers saw it.
     pub(super) fn excerpt(&self, lines: &[String], brokers: &Brokers) -> Vec<String> {
         let Some(first) = lines.iter().position(|line| line.contains("VIOLATION")) else { return Vec::new() };
         let Some(message) = messages_in(&lines[first]).next() else {
@@ -93,7 +93,7 @@ impl History {
         of_records.chain(events).collect()
     }
 
-    /// Forgets the lines so far, and returns them.
+    /// Removes and returns the lines recorded so far.
     pub(super) fn take(&self) -> Vec<String> {
         std::mem::take(&mut lock(&self.lines))
     }

@@ -1,6 +1,6 @@
-//! What a group owes for each message, whichever kind of consumer it has.
+//! The invariant checker. It tracks which messages a group must, may or must not receive, for every kind of consumer. `docs/maintainers/simulation.md` defines the named invariants.
 //!
-//! A message is named by the index of its first record in the log, or by the number that its producer has given it.
+//! A message is identified by the index of its first record in the log, or by the number that its producer gave it.
 
 pub(super) mod bounds;
 mod duplicates;
@@ -24,49 +24,52 @@ use crate::support::group_brokers::{Brokers, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Violation {
-    /// A message from after the start of the group was never delivered.
+    /// Complete delivery: a message stored after the group's start was never delivered.
     Missed,
-    /// A message of an old queue from before the start was delivered.
+    /// Complete delivery: a message stored in an existing queue before the group's start was delivered.
     Old,
-    /// A failed message has neither come again nor become a dead letter.
+    /// Retry or dead letter: a failed message was neither redelivered nor dead-lettered.
     FailureLost,
-    /// I28: a message that has never failed itself has become a dead letter.
+    /// Message isolation: a message that never failed itself was dead-lettered.
     GoodDeadLetter,
-    /// I28: a healthy message is not processed in time.
+    /// Message isolation: a healthy message was not processed in time.
     HeldUp,
-    /// I29: a producer or consumer fails or waits without a fault, as it would for another one of its client.
+    /// Neighbour isolation: a producer or consumer failed or stalled without a fault, which suggests interference from another user of its client.
     Neighbour,
-    /// I30: a committed transaction is not delivered, another one is, or a checker is asked about one that its process holds open.
+    /// Transaction atomicity: a committed transaction was not delivered, an uncommitted one was delivered, or a transaction checker was called for a transaction that its process still holds open.
     Transaction,
-    /// I31: a duplicate has no cause.
+    /// Explained duplicates: no incident explains a duplicate.
     Duplicate,
-    /// A message is delivered although its send has failed as `NotSent` or `Refused`.
+    /// A message was delivered although its send failed as `NotSent` or `Refused`.
     WrongCertainty,
-    /// A message begins before an earlier one of its queue or key is finished.
+    /// A handler started before an earlier message of the same queue or key had finished.
     Order,
-    /// An ordered member begins a message without the lock of its queue.
+    /// An ordered member started a handler without holding the queue's lock.
     Unlocked,
-    /// An unordered member drops a running handler without need.
+    /// An unordered member needlessly cancelled a running handler.
     CutOff,
-    /// A queue stays without an owner, or with several.
+    /// A queue remained without an owner, or with several owners.
     Ownership,
-    /// A consumer exceeds the rate or the concurrency that it was given.
+    /// A consumer exceeded its rate limit or its concurrency.
     Limit,
+    /// Requests, fetches, copies or connections exceeded their bound.
     Cost,
+    /// A long-lived process leaked tasks, peers, requests or memory.
     Growth,
+    /// Effective resets: an offset reset did not take effect.
     ResetIgnored,
-    /// A consumer has ended, has not started, or does not commit.
+    /// A consumer stopped, failed to start, or did not commit.
     NoProgress,
-    /// A request that brokers must never get.
+    /// A broker received a request that no client may send.
     BadRequest,
 }
 
-/// Whether the group has to get a message.
+/// Whether the group must receive a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Duty {
     Required,
     Optional,
-    /// A delivery is this violation.
+    /// Delivering the message is reported as this violation.
     Forbidden(Violation),
 }
 
@@ -76,16 +79,16 @@ struct Message {
     topic: String,
     /// The queue of its first delivery.
     place: Option<Place>,
-    /// Since when it has had its duty.
+    /// When `duty` was last set.
     due_since: Instant,
     is_transaction: bool,
-    /// Its own handler, key, batch or transaction may take any time.
+    /// Whether the message has no deadline, because its own handler, key, batch or transaction may delay it.
     may_be_late: bool,
-    /// The last one, unless it has failed.
+    /// The latest delivery, or `None` if there was none or it failed.
     delivery: Option<Delivery>,
-    /// The number of calls that have failed because of it.
+    /// The number of handler calls that failed because of this message.
     failures: usize,
-    /// It was processed, or became a dead letter after a failure.
+    /// Whether the message was processed, or dead-lettered after a failure.
     is_settled: bool,
 }
 
@@ -93,17 +96,17 @@ struct Message {
 pub(super) struct Judge {
     /// Whether each message has a deadline.
     is_timed: bool,
-    /// The time that the handlers of each topic need for the backlogs so far.
+    /// For each topic, the time that its handlers need for the backlogs stored so far.
     backlogs: BTreeMap<String, Duration>,
     pub(super) incidents: Incidents,
     pub(super) deliveries: usize,
     pub(super) duplicates: BTreeMap<Cause, usize>,
     messages: BTreeMap<usize, Message>,
-    /// The messages that have to be delivered, because a reset has moved the group before them.
+    /// The messages that must be redelivered because a reset moved the group back before them.
     replays: BTreeSet<usize>,
-    /// The records that must not be delivered, because a reset has moved the group past them. Their copies may.
+    /// The records that must not be delivered because a reset skipped them. Their retry copies may still be delivered.
     passed: BTreeSet<usize>,
-    /// The first case of each kind.
+    /// A description of the first violation of each kind.
     pub(super) violations: BTreeMap<Violation, String>,
     pub(super) history: History,
 }
@@ -128,7 +131,7 @@ impl Judge {
         self.history.note(event);
     }
 
-    /// Forgets all messages and incidents, because nothing is owed or under way. None of these messages may come again.
+    /// Forgets all messages and incidents once nothing is outstanding or in flight. Any later delivery of these messages is a violation.
     pub(super) fn close_books(&mut self) {
         self.messages.clear();
         self.backlogs.clear();
@@ -167,29 +170,29 @@ impl Judge {
         }
     }
 
-    /// Records that a broker has a message. If the outcome of its send was unknown, the group owes it now.
+    /// Records that a broker has stored a message. If the send's outcome was unknown, delivery is now required.
     pub(super) fn found(&mut self, message: usize) {
         if self.messages.get(&message).is_some_and(|known| known.duty == Duty::Optional) {
             self.set_duty(message, Duty::Required);
         }
     }
 
-    /// Lifts the deadline of a message.
+    /// Exempts a message from its deadline.
     pub(super) fn allow_delay(&mut self, message: usize) {
         self.message(message).may_be_late = true;
     }
 
-    /// Extends the deadlines in `topic` by the `time` for a backlog.
+    /// Extends the deadlines in `topic` by the `time` needed to process a backlog.
     pub(super) fn allow_backlog(&mut self, topic: &str, time: Duration) {
         *self.backlogs.entry(topic.to_owned()).or_default() += time;
     }
 
-    /// The time for the backlogs so far that a message of `topic` may wait for.
+    /// How long a message of `topic` may wait behind the backlogs stored so far.
     pub(super) fn backlog(&self, topic: &str) -> Duration {
         self.backlogs.get(topic).copied().unwrap_or_default()
     }
 
-    /// Judges the failure of a call that `began` at that time. It needs an incident at `place` that `explains` it.
+    /// Checks the failure of a call that started at `began`. It is a violation unless `explains` accepts the cause of an incident at `place`.
     pub(super) fn call_failed(
         &mut self,
         place: &Place,
@@ -208,7 +211,7 @@ impl Judge {
         self.replays.remove(&message);
     }
 
-    /// Permits a message that was forbidden or passed by a reset.
+    /// Allows the delivery of a message that predates the group's start or that a reset skipped.
     pub(super) fn permit(&mut self, message: usize) {
         self.passed.remove(&message);
         if self.message(message).duty == Duty::Forbidden(Violation::Old) {
@@ -221,12 +224,12 @@ impl Judge {
         self.replays.insert(message);
     }
 
-    /// Forbids records that a reset has passed.
+    /// Forbids the delivery of records that a reset skipped.
     pub(super) fn forbid_passed(&mut self, records: &[usize]) {
         self.passed.extend(records);
     }
 
-    /// Forgets the resets so far, because the offsets that consumers find may be older than they.
+    /// Allows all skipped records again, because consumers may now find offsets that predate the resets.
     pub(super) fn forget_passed(&mut self) {
         self.passed.clear();
     }
@@ -258,7 +261,7 @@ impl Judge {
         known.delivery.iter_mut().for_each(|delivery| delivery.is_finished = true);
     }
 
-    /// Records that a call with the message has failed, so that it has to come again. `is_culprit` is false if another one of its batch is bad.
+    /// Records that a handler call failed, so the message must be redelivered. `is_culprit` is false if another message in the batch caused the failure.
     pub(super) fn failed(&mut self, message: usize, is_culprit: bool) {
         let known = self.message(message);
         known.failures += usize::from(is_culprit);
@@ -266,7 +269,7 @@ impl Judge {
         known.delivery = None;
     }
 
-    /// Checks that the message before `record` in its queue is finished, if the group owes it.
+    /// Checks that the message before `record` in its queue has finished, if its delivery is required.
     pub(super) fn check_queue_order(&mut self, brokers: &Brokers, record: usize) {
         let Record { message, queue, .. } = &brokers.log[record];
         let previous = brokers.queues[queue].records.iter().rfind(|it| **it < record);
@@ -278,7 +281,7 @@ impl Judge {
         }
     }
 
-    /// Checks that no message has more retries and dead letters than failures. `copies` has the message of each of them.
+    /// Checks that no message has more retries and dead letters than failures. `copies` yields the message number of each retry and dead letter.
     pub(super) fn check_copies(&mut self, copies: impl Iterator<Item = usize>) {
         let mut counts = BTreeMap::<usize, usize>::new();
         copies.for_each(|message| *counts.entry(message).or_default() += 1);
@@ -306,7 +309,7 @@ impl Judge {
             return;
         }
         let backlog = self.backlog(&known.topic);
-        // A message that has not come yet is judged again, with its place, when it is processed.
+        // An undelivered message's queue is not known yet. It is checked again, against that queue's incidents, when it is processed.
         let place = known.place.clone().unwrap_or(Place::ANYWHERE);
         if Instant::now() > self.incidents.deadline(&place, known.due_since, backlog) {
             let case =
@@ -323,12 +326,12 @@ impl Judge {
         self.message(message).is_settled = true;
     }
 
-    /// How many of `messages` are neither processed nor dead letters.
+    /// How many of `messages` are neither processed nor dead-lettered.
     pub(super) fn unsettled(&self, messages: &[usize]) -> usize {
         messages.iter().filter(|message| !self.messages[message].is_settled).count()
     }
 
-    /// What the group still owes.
+    /// The outstanding deliveries, as the violations that they become if they never happen.
     pub(super) fn debts(&self) -> Vec<(Violation, String)> {
         let open = self.messages.iter().filter(|(_, it)| it.duty == Duty::Required && !it.is_settled);
         let (failed, missed): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.failures > 0);

@@ -1,4 +1,4 @@
-//! Whether a consumer keeps the limits that its application sets while it runs.
+//! Checks that a consumer respects the limits that its application sets at run time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ pub(crate) struct Limits {
     /// In messages per second.
     pub(crate) rate: u32,
     pub(crate) concurrency: usize,
-    /// After this time the consumer has its first settings again.
+    /// How long the limits apply before the consumer's initial settings are restored.
     pub(crate) time: Duration,
 }
 
@@ -19,7 +19,7 @@ pub(super) struct LimitWatch {
     /// The limits, and when they were set.
     limits: Option<(Limits, Instant)>,
     calls: u32,
-    /// Each call that runs has a clone.
+    /// Each running call holds a clone, so the reference count gives the concurrency.
     running: Arc<()>,
 }
 
@@ -34,7 +34,7 @@ impl LimitWatch {
         self.calls += 1;
         let running = Arc::strong_count(&self.running);
         if let Some((limits, since)) = self.limits {
-            // A hand-over may take the messages of ten seconds in advance.
+            // A hand-over may borrow up to ten seconds' worth of messages from the rate limit.
             let allowed = limits.rate * (since.elapsed().as_secs() as u32 + 11);
             if running > limits.concurrency || (self.calls > allowed && !may_exceed_rate) {
                 return Err(format!(

@@ -1,4 +1,4 @@
-//! The table in which an application keeps its offsets, and the hooks by which its members use that table.
+//! An application's own offset table, and the hooks through which its group members use it.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use crate::support::network::{MS, lock};
 
 pub(super) struct OwnOffsets {
     next: Mutex<BTreeMap<MessageQueue, i64>>,
-    /// Until then, each hook either fails or hangs.
+    /// Every hook call fails or hangs until this instant.
     is_down_until: Mutex<Option<Instant>>,
     rng: Mutex<Rng>,
 }
@@ -28,7 +28,7 @@ impl OwnOffsets {
         lock(&self.next).get(queue).copied().unwrap_or(0)
     }
 
-    /// Never goes back.
+    /// Stores a queue's next offset, unless the stored offset is higher.
     pub(super) fn store(&self, queue: &MessageQueue, next: i64) {
         let next = next.max(self.next(queue));
         lock(&self.next).insert(queue.clone(), next);

@@ -18,12 +18,12 @@ use crate::support::{group_network::Host, link::Link};
 pub(super) struct Process {
     pub(super) number: usize,
     pub(super) host: Host,
-    /// Only the processes of a service have producers. They have a link, as do those at a slow cluster.
+    /// The bandwidth-limited link, in the service and slow-cluster schedules. Only a service's processes have `producers`.
     pub(super) link: Option<Link>,
     pub(super) producers: Option<Arc<Producers>>,
     pub(super) client: Client,
     pub(super) consumers: Vec<AnyConsumer>,
-    /// Those of the consumers, in the same order.
+    /// The handlers of `consumers`, in the same order.
     pub(super) handlers: Vec<Arc<Handler>>,
     application: Arc<Application>,
     tasks: JoinSet<()>,
@@ -69,11 +69,11 @@ impl Process {
         }
         self.application.judge().note(format!("p{} shuts down", self.number));
         self.application.judge().incidents.add(Cause::Deployment, Place::process(self.number), bound);
-        // A shutdown keeps the end of its time for the last requests.
+        // A shutdown reserves the end of its timeout for its final requests.
         let for_handlers = bound - Duration::from_millis(1_500).min(bound / 3);
         self.handlers.iter().for_each(|handler| handler.may_stop_after(for_handlers));
         match &self.consumers[..] {
-            // Only the shutdown of the client waits for the messages that the application has from a pull consumer.
+            // Only `Client::shutdown` waits for the messages that the application holds from a pull consumer.
             [only @ (AnyConsumer::Group(_) | AnyConsumer::Pop(_))] => only.shutdown(bound).await,
             _ => _ = self.client.shutdown(bound).await,
         }
@@ -81,7 +81,7 @@ impl Process {
     }
 }
 
-/// The exit of the process, or its crash.
+/// Simulates the process's exit or crash.
 impl Drop for Process {
     fn drop(&mut self) {
         self.host.crash();

@@ -1,4 +1,4 @@
-//! The producers of a service: plain sends, `submit`, transactions and requests. They tell the judge each outcome.
+//! A service's producers: plain sends, `submit`, transactions and requests. They report each outcome to the invariant checker.
 
 mod transactions;
 
@@ -36,7 +36,7 @@ pub(super) struct Traffic {
     pub(super) database: Database,
     application: Arc<Application>,
     next_message: AtomicUsize,
-    /// The earliest time for another message with a slow handler. More of them would take up all handlers.
+    /// The earliest time for the next message with a slow handler. More frequent slow messages would occupy all handlers.
     next_slow_message: Mutex<Instant>,
 }
 
@@ -51,7 +51,7 @@ impl Traffic {
         })
     }
 
-    /// A new message of which the judge knows, and its number.
+    /// Creates a message and registers it with the invariant checker. Returns its number and the message.
     fn message(&self, topic: &str, length: usize, duty: Duty) -> (usize, Message) {
         let number = self.next_message.fetch_add(1, Relaxed);
         self.application.judge().add(number, topic, duty);
@@ -75,7 +75,7 @@ impl Traffic {
             _ => Fate::Fails(0),
         };
         self.application.set_fate(number, fate);
-        // Half of the messages have one hot key. A slow one has a key of its own.
+        // Half of the messages share one hot key. A slow message gets its own key.
         let key = match fate {
             _ if topic != EVENTS => return (number, message),
             Fate::Takes(_) => number,
@@ -135,7 +135,7 @@ impl Producers {
         !calls.is_empty()
     }
 
-    /// Makes no further call, and waits for those in progress.
+    /// Stops making calls, and waits for the calls in progress.
     pub(super) async fn finish(&self) {
         self.is_closed.store(true, Relaxed);
         while self.is_busy() {
@@ -164,7 +164,7 @@ impl Producers {
         self.sent(number, Instant::now(), self.plain.send(message).await);
     }
 
-    /// Reports the outcome of a send that `began` at that time.
+    /// Reports the outcome of a send that started at `began`.
     fn sent<T>(&self, message: usize, began: Instant, result: Result<T, SendError>) {
         let mut judge = self.traffic.application.judge();
         let Err(error) = result else { return judge.set_duty(message, Duty::Required) };
@@ -199,7 +199,7 @@ impl Producers {
     async fn request(&self) {
         let began = Instant::now();
         let (_, message) = self.traffic.message(PRICES, 20, Duty::Optional);
-        // The consumers of a client share a connection, so the request may wait behind the backlog of another one.
+        // A client's consumers share a connection, so the request may wait behind another consumer's backlog.
         let backlog = self.traffic.application.judge().backlog(PRICES);
         let mut options = SendOptions::default();
         options.deadline = Some(RequestDeadline::after(bounds::DELAY + backlog));
@@ -215,5 +215,5 @@ impl Producers {
     }
 }
 
-/// Above the index of any record.
+/// The first message number that producers use. It is above any record index, so the two cannot collide.
 const FIRST_MESSAGE: usize = 1_000_000_000;

@@ -1,4 +1,4 @@
-//! Choosing seeds, reporting those that fail, and the test that a seed replays.
+//! Seed selection, failure reports, and the tests that seeds are reproducible.
 
 use std::{env, fs, ops::Range, process::Command, thread};
 
@@ -17,7 +17,7 @@ pub(crate) fn seeds(default: u64) -> Range<u64> {
     }
 }
 
-/// Runs all schedules, and then panics with a report of each one that has failed.
+/// Runs all schedules, then panics with a report of every failed schedule.
 pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
     let mut failures = Vec::new();
     for schedule in schedules {
@@ -32,7 +32,7 @@ pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
     assert!(failures.is_empty(), "{} schedules fail:\n\n{}", failures.len(), failures.join("\n\n"));
 }
 
-/// The violations, the command that replays them, and the history of the first one's message. The whole history goes to a file.
+/// Formats the violations, the replay command, and the history of the first affected message. Writes the full history to a file.
 pub(super) fn report(schedule: &Schedule, outcome: &Outcome) -> String {
     let Schedule { kind, seed, .. } = schedule;
     let test = test_name();
@@ -57,7 +57,7 @@ fn test_name() -> String {
     thread::current().name().expect("the thread of a test has its name").to_owned()
 }
 
-/// One process runs all seeds of `test`. Then each seed has a process of its own, as in the command that a failure prints.
+/// Checks that `test` produces the same history whether its seeds run in one process or, as with the replay command, each in its own.
 fn assert_replays(test: &str) {
     let seeds = seeds(2);
     let together = history_of(test, seeds.clone());
@@ -69,14 +69,14 @@ fn assert_replays(test: &str) {
     assert_eq!(together.len(), alone.len(), "{test}");
 }
 
-/// Runs a test of the parent module in another process, and returns its history with each request.
+/// Runs one of the parent module's tests in a child process, and returns its history including every request.
 fn history_of(test: &str, seeds: Range<u64>) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("history");
     let mut command = Command::new(env::current_exe().expect("the path of this program"));
     command.args(["--include-ignored", "--exact", &format!("schedules::delivery_schedules::{test}")]);
     command.env("SEEDS", format!("{seeds:?}")).env("HISTORY", &file).env("LEVEL", "debug");
-    // A violation has to replay too, and the test itself reports it.
+    // The exit status is ignored: a violation must be reproducible too, and the test itself reports it.
     command.output().expect("the program starts");
     fs::read_to_string(file).expect("the test exists")
 }
@@ -104,7 +104,7 @@ fn a_seed_of_a_service_gives_the_same_history_in_two_processes() {
     assert_replays("a_service_recovers_from_any_faults");
 }
 
-/// Builds this program.
+/// The command that builds and runs this test binary.
 const COMMAND: &str = if cfg!(debug_assertions) {
     "cargo test --features simulation --test simulation"
 } else {

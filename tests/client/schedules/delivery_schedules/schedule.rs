@@ -19,21 +19,21 @@ use crate::support::{
 
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
-    /// Also decides what the steps leave open, such as the member or the queue.
+    /// Also seeds the choices that the steps leave open, such as which member or queue is affected.
     pub(super) seed: u64,
     pub(super) profile: Profile,
     /// The kind of the only group. A service has groups of all kinds.
     pub(super) kind: Kind,
     /// The brokers at the beginning. Each has two queues and a replica.
     pub(super) brokers: &'static [&'static str],
-    /// The number of queues that `orders` has at least.
+    /// The minimum number of queues of `orders`.
     pub(super) queues: u32,
     /// The `max_buffered` of all consumers. Default: what the profile chooses.
     pub(super) buffered: Option<usize>,
     pub(super) has_wrong_clocks: bool,
     /// Whether the handlers get batches, which fail as a whole.
     pub(super) has_batches: bool,
-    /// Whether the application keeps the offsets in a table of its own.
+    /// Whether the application stores offsets in its own table.
     pub(super) has_own_offsets: bool,
     pub(super) start: Start,
     pub(super) steps: Vec<Step>,
@@ -43,11 +43,11 @@ pub(super) struct Schedule {
 /// What a schedule concentrates on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Profile {
-    /// One group for some minutes, whose brokers lose, expire and reset.
+    /// One group for a few minutes, while brokers lose messages, expire messages and reset offsets.
     Brokers,
-    /// One group with two topics and small limits, whose members come and go within milliseconds.
+    /// One group with two topics and small limits, whose members join and leave within milliseconds.
     Members {
-        /// No member crashes and no request fails, so nothing may be repeated. Handlers still fail, notices are lost and routes are stale.
+        /// No member crashes and no request fails, so no duplicates are allowed. Handlers may still fail, notifications may be lost and routes may be stale.
         is_graceful: bool,
     },
     /// Processes with all roles and default settings, for hours or days.
@@ -61,7 +61,7 @@ pub(super) struct Group {
     pub(super) topics: &'static [&'static str],
     pub(super) kind: Kind,
     pub(super) tag: Option<&'static str>,
-    /// The size of the handlers' batches, and how long one waits.
+    /// The maximum size of a handler's batch, and how long to wait for it to fill.
     pub(super) batch: Option<(usize, Duration)>,
 }
 
@@ -80,7 +80,7 @@ pub(super) enum Kind {
     Pop,
     KeyOrderedGroup,
     OrderedPop,
-    /// One member at a time, which begins with the file of the one before it.
+    /// One member at a time, which starts from its predecessor's offset file.
     Broadcast,
 }
 
@@ -88,7 +88,7 @@ impl Kind {
     /// The kinds that differ in how they treat brokers.
     pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
 
-    /// Whether a consumer replaces the one that runs. Such a consumer has no dead letters either.
+    /// Whether only one consumer runs at a time, so that a new one replaces it. These kinds also create no dead letters.
     pub(super) const fn is_alone(self) -> bool {
         matches!(self, Self::Pull | Self::Broadcast)
     }
@@ -97,7 +97,7 @@ impl Kind {
         matches!(self, Self::Pop | Self::OrderedPop)
     }
 
-    /// Whether members keep an order by locks.
+    /// Whether members use queue locks to preserve order.
     pub(super) const fn is_ordered(self) -> bool {
         matches!(self, Self::OrderedGroup | Self::KeyOrderedGroup)
     }
@@ -110,17 +110,17 @@ impl Kind {
 /// The first start of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Of one member, with no other event for some seconds.
+    /// One member starts, and nothing else happens for a few seconds.
     Quiet,
-    /// Of two members while messages arrive. The steps begin as soon as one has started.
+    /// Two members start while messages arrive. The steps begin as soon as either has started.
     Racing,
-    /// As `Racing`, with one member and a slow broker.
+    /// Like `Racing`, but with one member and a slow broker.
     Slow,
-    /// Of one member, for which each response takes this time. Nothing fails.
+    /// One member starts, and each response takes this long. Nothing fails.
     Distant(Duration),
 }
 
-/// A planted fault, which the judge has to find.
+/// An injected defect that the invariant checker must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Defect {
     /// A group that was stopped continues at the ends of its queues.
@@ -130,17 +130,17 @@ pub(super) enum Defect {
     AckOfFailures,
     /// No member learns of a reset.
     SwallowedReset,
-    /// Members give up messages that have not failed.
+    /// Members dead-letter messages that have not failed.
     DeadLettersOfSuccesses,
     /// Members run one handler at a time.
     OneHandler,
-    /// A neighbour only takes a message while the handlers of its member run.
+    /// A second consumer of the same client receives messages only while the member's handlers are not blocked.
     SharedHandlers,
     /// Members are concurrent although the order matters.
     NoOrder,
-    /// The commits at this broker are confirmed and not stored.
+    /// This broker confirms commits but does not store them.
     NoCommits(&'static str),
-    /// A member is listed that takes no queues.
+    /// The member list includes a member that takes no queues.
     IdleMember,
     /// No producer has a transaction checker.
     NoChecker,
@@ -148,69 +148,69 @@ pub(super) enum Defect {
     Polling,
     /// Producers that are no longer needed are never dropped.
     LeakedProducers,
-    /// Consumers are not told of a rate limit.
+    /// The rate limit is not passed to the consumers.
     NoRateLimit,
-    /// Members begin at the offsets of the brokers, although the application has its own.
+    /// Members start from the brokers' offsets, although the application stores its own.
     NoHooks,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     Sleep(Duration),
-    /// This many messages to random queues. Some fail once or twice, and some always.
+    /// Stores this many messages in random queues. Some fail once or twice, and some always fail.
     Send(usize),
-    /// A pull consumer or a broadcasting member replaces the one that runs.
+    /// A process joins. A pull consumer or a broadcasting member replaces the running one instead.
     Join,
-    /// A shutdown with this bound.
+    /// A process shuts down with this timeout.
     Leave(Duration),
-    /// Brokers notice it after this time, unless the client expires first.
+    /// A process crashes. Brokers notice after this time, unless its registration expires first.
     Crash(Duration),
-    /// The connections of a process end. Brokers notice it after this time.
+    /// A process's connections are cut. Brokers notice after this time.
     Cut(Duration),
-    /// Whether brokers fail to tell members of each other.
+    /// Sets whether the brokers' membership notifications are lost.
     LoseNotices(bool),
-    /// Whether a process keeps getting the routes that it has.
+    /// Sets whether the name server keeps returning old routes to one process.
     StaleRoutes(bool),
     /// The consumers of a process pause for some time.
     Pause(Duration),
-    /// The consumers of a process get a rate limit and another concurrency.
+    /// A process's consumers get a rate limit and a different concurrency.
     Limit(Limits),
     /// The hooks of an application with its own offsets fail or hang for some time.
     FailHooks(Duration),
-    /// The owner of a queue goes back to its first message, and commits.
+    /// A queue's owner seeks to the first message, and commits.
     Seek,
-    /// The requests of a member with a code fail for some time.
+    /// One member's requests with this code fail for some time.
     Fail(i32, Fault, Duration),
     StopGroup,
-    /// Waits until the group owes nothing.
+    /// Waits until no deliveries or commits are outstanding.
     Settle,
-    /// A queue with some messages, perhaps at a new broker.
+    /// Adds a queue with some messages, possibly on a new broker.
     AddQueue(&'static str, Age),
-    /// A new broker that refuses the group for some time.
+    /// Adds a broker that refuses the group for some time.
     AddRefusingBroker(Duration),
-    /// The first messages of a queue.
+    /// A queue's oldest messages expire.
     Expire,
-    /// From each master to its replica.
+    /// Copies the committed offsets from each master to its replica.
     CopyOffsets,
     /// A master is down for some time.
     Outage(Duration),
     Elect(Election),
-    /// At one broker, for good.
+    /// One broker refuses send-backs from now on.
     RefuseSendBacks(SendBacks),
-    /// The group's `retryQueueNums` at all brokers.
+    /// Sets the group's `retryQueueNums` on all brokers.
     RetryQueues(u32),
     /// An ordered member of the group has left a lock at each broker, as in a rollout. Brokers may or may not allow a checked send-back.
     ForeignLocks,
     Reset(Reset),
     /// A handler hangs until more messages of its queue are processed than a buffer holds.
     Hang,
-    /// While the handlers of the group wait, the client of a member reads a backlog of another topic. Then that consumer stays, with a full buffer.
+    /// While the group's handlers are blocked, a second consumer of a member's client reads a backlog of another topic. That consumer then stays alive with a full buffer.
     Neighbour,
     /// Each response takes this time.
     RoundTrip(Duration),
-    /// The links have this many bytes per second, and a backlog fills them.
+    /// Limits the links to this many bytes per second, and saturates them with a backlog.
     FullLink(u32),
-    /// Settles, judges the waste, and ends the two steps above.
+    /// Waits as `Settle` does, checks for wasted work, and undoes `RoundTrip` and `FullLink`.
     JudgeWaste,
     Service(ServiceStep),
 }
@@ -236,7 +236,7 @@ pub(super) struct Election {
 pub(super) struct Reset {
     pub(super) state: QueueState,
     pub(super) is_forward: bool,
-    /// Sent to the members, as by version 4 or with `useServerSideResetOffset=false`.
+    /// Whether the broker pushes the reset to the members, as in version 4 or with `useServerSideResetOffset=false`.
     pub(super) is_pushed: bool,
 }
 
@@ -245,18 +245,18 @@ pub(super) struct Reset {
 pub(super) enum QueueState {
     Idle,
     Busy,
-    /// At a message that always fails.
+    /// Stuck at a message that always fails.
     Stuck,
-    /// A POP consumer has no pause: its handlers wait instead.
+    /// A POP consumer cannot pause a single queue, so its handlers are blocked instead.
     Paused,
-    /// The handlers wait, so that the buffer fills.
+    /// The handlers are blocked, so that the buffer fills.
     Full,
     /// The last owner has just exited, and the broker still holds its pull.
     HandedOver,
     Stopped,
 }
 
-/// What a schedule has besides members that come and go, failing handlers and a bad network.
+/// A class of events that a schedule adds to the usual membership changes, handler failures and network faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hazard {
     Start,
@@ -281,7 +281,7 @@ impl Hazard {
         Self::Clocks,
     ];
 
-    /// Consecutive seeds have each hazard in turn, with some of the others.
+    /// The hazards for `seed`. Consecutive seeds cycle through the main hazard, and add others at random.
     pub(super) fn of(seed: u64) -> Vec<Self> {
         let (mut rng, main) = (Rng::with_seed(!seed), Self::ALL[seed as usize % Self::ALL.len()]);
         Self::ALL.into_iter().filter(|hazard| rng.u8(..9) == 0 || *hazard == main).collect()
@@ -317,7 +317,7 @@ impl Hazard {
 }
 
 impl Schedule {
-    /// A schedule with two brokers, right clocks and a quiet start.
+    /// A schedule with two brokers, correct clocks and a quiet start.
     pub(super) fn scripted(kind: Kind, steps: &[Step]) -> Self {
         let (brokers, start, steps) = (&["a", "b"], Start::Quiet, steps.to_vec());
         Self {
@@ -358,7 +358,7 @@ impl Schedule {
         Self { seed, brokers, has_wrong_clocks, start, ..Self::scripted(kind, &steps) }
     }
 
-    /// Adds limits at two places, each with enough messages to reach them.
+    /// Inserts two `Limit` steps, each followed by enough messages to reach the limits.
     pub(super) fn with_limits(mut self) -> Self {
         let mut rng = Rng::with_seed(self.seed);
         for _ in 0..2 {
@@ -370,7 +370,7 @@ impl Schedule {
         self
     }
 
-    /// Draws the number of queues and the size of the buffer from the shapes of the benchmark's grid.
+    /// Draws the queue count and the buffer size from the benchmark grid's workloads.
     pub(super) fn with_shape(self) -> Self {
         let mut rng = Rng::with_seed(!(self.seed * 4 + self.kind as u64));
         let buffered = pick(&mut rng, [Some(SMALLEST_BUFFER), None]);

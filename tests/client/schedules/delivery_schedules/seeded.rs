@@ -12,9 +12,9 @@ pub(super) const START_MS: i64 = 1_800_000_000_000;
 
 /// Calls `run` in the context of a new runtime with paused time.
 ///
-/// A build whose `RUSTFLAGS` replace those of `.cargo/config.toml` runs too, but does not replay.
+/// If `RUSTFLAGS` overrides the flags in `.cargo/config.toml`, the simulation still runs but is not reproducible.
 pub(crate) fn with_runtime<T>(seed: u64, run: impl FnOnce(&Runtime) -> T) -> T {
-    // The thread's generator is the stream of the clients. The first cluster must not seed it again.
+    // The clients draw from the thread's generator. Calling `seed_once` first keeps the first cluster from reseeding it.
     seed_once();
     fastrand::seed(seed);
     let runtime = paused_runtime(seed);
@@ -31,13 +31,13 @@ pub(crate) fn with_runtime<T>(seed: u64, run: impl FnOnce(&Runtime) -> T) -> T {
 #[cfg_attr(not(rocketmq_simulation), expect(unused_variables, reason = "tokio takes no seed then"))]
 pub(crate) fn paused_runtime(seed: u64) -> Runtime {
     let mut builder = Builder::new_current_thread();
-    // For `select!`, and the order in which a `watch` wakes its receivers.
+    // Seeds `select!`, and the order in which a `watch` wakes its receivers.
     #[cfg(rocketmq_simulation)]
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     builder.enable_time().start_paused(true).build().expect("a runtime")
 }
 
-/// The random numbers of one actor. They stay the same if another actor draws more or fewer, as after a fix of the client.
+/// One actor's random number stream. It is unaffected if another actor draws more or fewer numbers, for example after a client fix.
 pub(crate) fn stream(seed: u64, actor: impl Hash) -> Rng {
     Rng::with_seed(BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, actor)))
 }

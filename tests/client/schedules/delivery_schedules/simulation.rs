@@ -1,7 +1,6 @@
-//! Runs the steps of a schedule, and tells the judge what they demand and what they excuse.
+//! Runs a schedule's steps, and tells the invariant checker what each step requires and excuses.
 //!
-//! What no client can prevent is either not generated or excused, each with a comment at its step. All routes show all brokers, also
-//! while a master is down: a group whose only offsets are at a broker that no route shows would look new.
+//! Failures that no client could prevent are either not generated or excused, as the comments at those steps explain. Routes list all brokers even while a master is down, because a group whose only offsets are on an unlisted broker would look new.
 
 mod audit;
 mod control;
@@ -46,11 +45,11 @@ use crate::support::{
 
 pub(super) struct Outcome {
     pub(super) violations: BTreeMap<Violation, String>,
-    /// Since the last audit, if there was one.
+    /// The history since the last audit, or all of it if there was no audit.
     pub(super) history: Vec<String>,
     /// The part of the history that concerns the first violation.
     pub(super) excerpt: Vec<String>,
-    /// The figures of the run, in one line.
+    /// The run's statistics, in one line.
     pub(super) summary: String,
 }
 
@@ -96,15 +95,15 @@ struct Simulation<'a> {
     traffic: Arc<Traffic>,
     cluster: Cluster,
     rng: Rng,
-    /// Those of the topics that the groups read.
+    /// The queues of the topics that the groups read.
     queues: Vec<MessageQueue>,
     processes: Vec<Process>,
     leaving: JoinSet<()>,
-    /// The ends of faults and outages.
+    /// The tasks that end the current faults and outages.
     healing: JoinSet<()>,
     /// The bytes per second of each link of a service.
     bandwidth: u32,
-    /// What each response takes in addition.
+    /// The extra latency of each response.
     round_trip: Duration,
     period: Period,
     censuses: Vec<Census>,
@@ -141,7 +140,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    /// Tells the judge of a fault or a change that begins now.
+    /// Tells the invariant checker about a fault or change that begins now.
     fn incident(&self, cause: Cause, place: Place, time: Duration) {
         self.application.judge().incidents.add(cause, place, time);
     }
@@ -185,7 +184,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    /// The steps begin at once. All queues are new, so the group owes each message.
+    /// Starts the members profile, whose steps begin at once. All queues are new, so every message must be delivered.
     fn start_members(&mut self) {
         for (topic, broker) in [("orders", "a"), ("orders", "a"), ("orders", "b"), ("refunds", "b")] {
             self.add_queue(topic, broker);
@@ -218,7 +217,7 @@ impl<'a> Simulation<'a> {
         let mut brokers = self.cluster.brokers();
         for &message in &messages {
             brokers.log[message].stored_ms -= 2 * UPTIME_MS;
-            // A start with faults may be in doubt, and a late one goes back by its delay. POP is documented to begin with the last message.
+            // Old messages are allowed after a start with faults, which may be unsure of its offset, and after a late start, which rewinds by its delay. POP is documented to start with the last message.
             let is_last_of_pop = self.schedule.kind.is_pop() && messages.last() == Some(&message);
             if matches!(self.schedule.start, Start::Quiet | Start::Racing) && !is_last_of_pop {
                 self.application.judge().set_duty(message, Duty::Forbidden(Violation::Old));
@@ -275,7 +274,7 @@ impl<'a> Simulation<'a> {
         self.queues[self.rng.usize(..self.queues.len())].clone()
     }
 
-    /// Stores messages that succeed, unless the master is down.
+    /// Stores messages whose handlers will succeed. Stores nothing if the master is down.
     fn store(&self, queue: &MessageQueue, count: usize) -> Vec<usize> {
         let (mut brokers, mut judge) = (self.cluster.brokers(), self.application.judge());
         if brokers.broker(queue.broker()).is_master_down {
@@ -355,7 +354,7 @@ impl<'a> Simulation<'a> {
         self.heal_after(time, move || cluster.brokers().broker_mut("d").lacks_group = false);
     }
 
-    /// An expired message is excused, unless the broker has made a copy of it.
+    /// Expires a queue's oldest messages. They no longer have to be delivered, unless the broker holds a retry copy.
     fn expire(&self, name: &MessageQueue, count: usize) {
         let (mut brokers, mut judge) = (self.cluster.brokers(), self.application.judge());
         let queue = brokers.queue(name);
@@ -367,7 +366,7 @@ impl<'a> Simulation<'a> {
         expired.into_iter().filter(|message| !has_copy(message)).for_each(|message| judge.excuse(message));
     }
 
-    /// One broker stays writable.
+    /// Makes the last broker refuse send-backs. At least one broker stays writable.
     fn refuse_send_backs(&mut self, how: SendBacks) {
         let last = self.queues.iter().map(MessageQueue::broker).max().expect("a queue");
         self.cluster.brokers().broker_mut(last).send_backs =
@@ -380,7 +379,7 @@ impl<'a> Simulation<'a> {
         self.queues.iter().for_each(|queue| brokers.lock_for_ordered_member(GROUP, queue.broker()));
     }
 
-    /// No message fails around the change: a client cannot know of it before it has read the settings again.
+    /// Changes `retryQueueNums` while no message is failing, because a client cannot notice the change until it rereads the settings.
     async fn set_retry_queues(&mut self, count: u32) {
         self.settle().await;
         for queue in &self.queues {
@@ -389,7 +388,7 @@ impl<'a> Simulation<'a> {
         sleep(11 * SECOND).await;
     }
 
-    /// Ends the faults, and waits until the group owes nothing and has committed a new message of each queue. Reports what is left.
+    /// Ends the faults, and waits until nothing is outstanding and the group has committed a new message in each queue. Reports whatever remains as violations.
     async fn settle(&mut self) {
         self.end_faults().await;
         let limit = if self.schedule.profile == Profile::Brokers { 180 } else { 120 } * SECOND;
@@ -397,7 +396,7 @@ impl<'a> Simulation<'a> {
         self.report_debts();
     }
 
-    /// Waits for the ends of faults and shutdowns. Then stores a message in each queue, which shows that its owner reads it.
+    /// Waits for faults and shutdowns to finish. Then stores a message in each queue, to prove that its owner is reading it.
     async fn end_faults(&mut self) {
         take(&mut self.healing).join_all().await;
         take(&mut self.leaving).join_all().await;
@@ -414,7 +413,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    /// Settles once all members know all queues, so that each queue has an idle owner that keeps it.
+    /// Calls `settle` again once all members know all queues, so that each queue has a stable, idle owner.
     async fn settle_ownership(&mut self) {
         self.settle().await;
         if !self.has_failed() {
@@ -432,7 +431,7 @@ impl<'a> Simulation<'a> {
         let consumers = self.processes.iter().flat_map(|process| &process.consumers);
         let assigned = Vec::from_iter(consumers.flat_map(|consumer| consumer.assignment()));
         for group in self.schedule.groups() {
-            // Where the number of retry queues changes, some of them have no reader.
+            // The brokers profile changes the number of retry queues, which leaves some of them without a reader.
             let retry_topic = format!("%RETRY%{}", group.name);
             let is_retry =
                 |topic: &str| self.schedule.profile != Profile::Brokers && topic.starts_with(&retry_topic);

@@ -1,4 +1,4 @@
-//! One consumer at the model of the brokers, and the loads that measure it.
+//! One cell of the grid: a consumer against the broker model, and the workloads that measure it.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use crate::support::{
     values::{MINUTE, SECOND, count},
 };
 
-/// The messages a second of steady traffic.
+/// The rate of steady traffic, in messages per second.
 pub(super) const RATE: u32 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum Kind {
 pub(super) struct Cell {
     pub(super) kind: Kind,
     pub(super) is_ordered: bool,
-    /// Over all brokers.
+    /// The total number of queues across all brokers.
     pub(super) queues: u32,
     pub(super) brokers: &'static [&'static str],
     pub(super) round_trip: Duration,
@@ -57,11 +57,11 @@ pub(super) struct Running {
 
 #[derive(Debug)]
 pub(super) struct Steady {
-    /// From the broker to the handler.
+    /// The 90th percentile of the latency from the broker to the handler.
     pub(super) p90: Duration,
-    /// For each message.
+    /// Requests per message.
     pub(super) requests: f64,
-    /// The mean time until the broker's offset passes a message.
+    /// The mean time until a message is committed.
     pub(super) trail: Duration,
 }
 
@@ -80,7 +80,7 @@ impl Cell {
         }
     }
 
-    /// Returns when the consumer waits for messages.
+    /// Starts the consumer, and returns once it is waiting for messages.
     pub(super) async fn start(self) -> Running {
         let cluster = Cluster::default();
         cluster.brokers().responses = PullResponses::Apache;
@@ -89,7 +89,7 @@ impl Cell {
         let host = cluster.host();
         host.path().latency = self.round_trip / 2;
         host.path().is_proxied = self.is_proxied;
-        // Otherwise responses that have met once would always meet.
+        // Without jitter, responses that collide once at the proxy would collide every time.
         host.path().max_latency = if self.is_proxied { 4 } else { 0 };
         let client = host.client().build().expect("valid settings");
         let running =
@@ -150,7 +150,7 @@ impl Running {
         lock(&self.stored).extend(vec![Instant::now(); messages]);
     }
 
-    /// The messages that the brokers' offsets have not passed.
+    /// The number of uncommitted messages.
     pub(super) fn lag(&self) -> usize {
         self.cluster
             .brokers()
@@ -160,7 +160,7 @@ impl Running {
             .sum()
     }
 
-    /// Waits until the handler has had each message once.
+    /// Waits until the handler has received each message exactly once.
     pub(super) async fn drained(&self) {
         let (began, stored) = (Instant::now(), lock(&self.stored).len());
         while lock(&self.handled).len() < stored && began.elapsed() < 5 * MINUTE {
@@ -188,7 +188,7 @@ impl Running {
         Steady { p90: delays[delays.len() * 9 / 10], requests, trail: SECOND / RATE * lag / messages }
     }
 
-    /// Stores `messages` in each of `busy` queues. Returns the rate, divided by that of Java, which the round trip or an ordered handler limits.
+    /// Stores `messages` in each of `busy` queues. Returns the consumption rate relative to Java's, which is limited by the round trip or by an ordered handler.
     pub(super) async fn backlog(&self, busy: u32, messages: usize) -> f64 {
         sleep(SECOND).await;
         let began = Instant::now();
@@ -199,7 +199,7 @@ impl Running {
         (of_response * (messages / 32) as u32).div_duration_f64(ended - began)
     }
 
-    /// The longest time in which a queue had a message, and the handler got none of that queue.
+    /// The longest time for which a queue had a message available but delivered nothing.
     pub(super) fn longest_pause(&self) -> Duration {
         let (brokers, stored, mut last) = (self.cluster.brokers(), lock(&self.stored), BTreeMap::new());
         let pause = |&(record, at): &(usize, Instant)| {

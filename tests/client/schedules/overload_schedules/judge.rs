@@ -1,4 +1,4 @@
-//! The rules that sends keep under any trouble. The judge knows only the results of the public API, and the requests that brokers got.
+//! The invariant checker for sends under failures and overload. It sees only the public API's results and the requests that brokers received.
 
 use std::time::Duration;
 
@@ -19,12 +19,11 @@ pub(super) enum Rule {
     ConfirmationIsHeard,
     /// A stall of the client causes no second request.
     StallRepeatsNothing,
-    /// A message that waits for one broker is not sent to another that is evidently just as slow.
+    /// No hedged request goes to a broker that is evidently just as slow as the first.
     NoCopyToSlowBroker,
-    /// A send succeeds if another broker is healthy, or the trouble ends well before its deadline, or a steady
-    /// load is below the capacity and leaves time for each response.
+    /// A send succeeds if another broker is healthy, if the fault ends well before its deadline, or if a steady load is below capacity and leaves time for each response.
     NoNeedlessFailure,
-    /// At a full link, at least half of the failures are `NotSent`.
+    /// On a saturated link, at least half of the failures are `NotSent`.
     WaitingWorkIsWithdrawn,
     /// The last attempt of a receipt is stored, and a message that fails as `NotSent` or `Refused` is not.
     CertaintyIsTrue,
@@ -32,16 +31,15 @@ pub(super) enum Rule {
     NoEarlyEnd,
     /// No send outlasts its deadline.
     NoLateEnd,
-    /// The confirmed messages of a key are stored in order, and none passes a failed one unless the
-    /// application resumes the key.
+    /// A key's confirmed messages are stored in order, and none overtakes a failed message unless the application resumes the key.
     KeysKeepOrder,
-    /// In a lasting overload with time for each response, at least 0.8 of the capacity is confirmed.
+    /// Under sustained overload with time for each response, goodput is at least 80 % of the capacity.
     CapacityIsUsed,
-    /// Receipts and errors list each request that a broker got.
+    /// Receipts and errors list every request that a broker received.
     RequestsAreListed,
-    /// An equal second broker lowers the confirmed sends by at most 1 %.
+    /// Adding an identical second broker reduces the confirmed sends by at most 1 %.
     SecondBrokerDoesNoHarm,
-    /// Once the trouble has ended and its backlog could be served, no send fails, and nine of ten are quick.
+    /// Once the fault has ended and its backlog could have drained, no send fails, and 90 % are fast.
     OverloadEnds,
 }
 
@@ -78,7 +76,7 @@ pub(super) fn violations(schedule: &Schedule, calls: &[Call]) -> Vec<Violation> 
     violations
 }
 
-/// Compares the calls at two equal brokers with the same calls at one of them.
+/// Compares a run against two identical brokers with the same run against one.
 pub(super) fn compare_with_one_broker(at_two: &[Call], at_one: &[Call]) -> Option<Violation> {
     let confirmed = |calls: &[Call]| calls.iter().filter(|call| call.result.is_ok()).count();
     let with_two = confirmed(at_two);
@@ -102,7 +100,7 @@ impl Judge<'_> {
         call.began + self.schedule.timeout
     }
 
-    /// A loop that awaits each send cannot exceed the capacity.
+    /// Whether the load exceeds the capacity. A loop that awaits each send cannot exceed it.
     fn is_overloaded(&self, workload: &Workload) -> bool {
         workload.load >= 1.0 && (!self.schedule.is_one_loop || self.schedule.kind.is_submitted())
     }
@@ -120,7 +118,7 @@ impl Judge<'_> {
             && !self.fails_with_its_key(call)
     }
 
-    /// Whether `call` has ended together with an older message of its key, which it must not overtake.
+    /// Whether `call` failed together with an older message of its key, which it must not overtake.
     fn fails_with_its_key(&self, call: &Call) -> bool {
         let mut of_key = self.calls.iter().filter(|it| it.number % KEYS == call.number % KEYS);
         self.schedule.kind == Kind::SubmitWithKeys
@@ -129,7 +127,7 @@ impl Judge<'_> {
 
     fn copies_to_slow_broker(&self, call: &Call) -> bool {
         if let Trouble::Steady(_) = self.schedule.trouble {
-            // This bound depends on the timing of small requests. A steady load has only the general rules.
+            // This rule relies on the timing of small requests, so it does not apply to steady workloads.
             return false;
         }
         call.requests.iter().any(|copy| {
@@ -142,12 +140,12 @@ impl Judge<'_> {
         })
     }
 
-    /// The age at `now` of the oldest send that `broker` has neither answered nor passed over. Zero if nothing is known.
+    /// The age at `now` of the oldest send still waiting for `broker`, ignoring sends that a later response has overtaken. Zero if there is none.
     fn evident_delay(&self, broker: &str, now: Duration) -> Duration {
         let requests = self.calls.iter().flat_map(|call| call.requests.iter().map(move |it| (call, it)));
         let (answered, waiting): (Vec<_>, Vec<_>) =
             requests.filter(|(_, it)| it.broker == broker).partition(|(_, it)| it.answered <= now + ROUNDING);
-        // A broker that has answered a later send may have recovered.
+        // A broker that has responded to a later send may have recovered.
         let since = answered.iter().map(|(_, it)| it.began).max().unwrap_or_default();
         // The client need not remember a request beyond the first deadline of its messages.
         let is_expired = |began| {
@@ -227,7 +225,7 @@ impl Judge<'_> {
 
     /// Measures the second half of the load, in which the wait queues are full.
     fn check_goodput(&self, workload: &Workload) -> Option<Violation> {
-        // Every send may wait for a sixteenth of its timeout before it gives way.
+        // Every send may wait for a sixteenth of its timeout before it is shed.
         let may_wait = workload.response_time(self.schedule) < self.schedule.timeout * 15 / 16;
         if !self.is_overloaded(workload) || !self.has_time(workload) || !may_wait {
             return None;
@@ -300,14 +298,14 @@ fn has_true_certainty(call: &Call) -> bool {
 fn lists_its_requests(call: &Call) -> bool {
     let listed = call.attempts().len();
     let made = call.attempts().iter().map(Attempt::number).max().unwrap_or(0) as usize;
-    // A list has at most sixteen attempts, whose numbers show how many are left out.
+    // At most sixteen attempts are listed. Their numbers show how many were omitted.
     let left_out = if listed == 16 { made - listed } else { 0 };
     call.requests.iter().filter(|request| call.attempt_of(request).is_none()).count() <= left_out
 }
 
-/// The timers of the link and the client round up to a millisecond, and the machines take turns of one.
+/// Timer tolerance: the link's and the client's timers round up to a millisecond, and the two runtimes alternate in 1 ms steps.
 const ROUNDING: Duration = Duration::from_millis(3);
 /// The producer begins no further attempt this close to the deadline.
 const LAST_MOMENT: Duration = Duration::from_millis(50);
-/// Fewer failures have no meaningful share: the sockets alone hold a dozen requests, which cannot be withdrawn.
+/// With fewer failures, the `NotSent` ratio is meaningless: the sockets alone hold a dozen requests, which cannot be withdrawn.
 const MIN_FAILURES: usize = 24;

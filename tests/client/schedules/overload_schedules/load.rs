@@ -1,5 +1,4 @@
-//! The application. With a task for each call, its loop is open: a call begins at its time, whatever has
-//! become of earlier ones.
+//! The load generator. With one task per call it is open-loop: each call starts on schedule, whether or not earlier calls have finished.
 
 use std::sync::{
     Arc,
@@ -77,14 +76,14 @@ struct Load {
 }
 
 impl Load {
-    /// Drops `returned` when a loop could make its next call.
+    /// Makes one call. Drops `returned` at the point where a sequential caller could make its next call.
     async fn call(self: Arc<Self>, number: usize, returned: oneshot::Sender<()>) -> Call {
         let Schedule { kind, body_bytes, .. } = self.schedule;
         let called = self.start.elapsed();
         let message = message(kind, body_bytes, number);
         let submitted = if kind.is_submitted() { Some(self.submit(&message).await) } else { None };
         let began = match &submitted {
-            // The route lookup of `submit` has a timeout of its own. Its wait for capacity has none.
+            // `submit`'s route lookup has its own timeout, whereas its wait for capacity has none.
             Some(Err(error)) if !is_paused(error) => called,
             _ => self.start.elapsed(),
         };
@@ -126,7 +125,7 @@ impl Load {
             Kind::Transaction => {
                 let transaction = producer.begin_transaction(message, options).await?;
                 let attempts = transaction.receipt().attempts().to_vec();
-                // The commit loads the link, but is no part of the send.
+                // The commit adds load to the link, but is not part of the send.
                 tokio::spawn(transaction.commit());
                 attempts
             }
@@ -147,11 +146,11 @@ impl Load {
     }
 }
 
-/// Another client, to which brokers pass the replies on.
+/// A second client, to which brokers forward the replies.
 struct Requester {
     /// Keeps the client registered.
     _producer: Producer,
-    /// One from each broker, since a reply goes to the broker of its request first.
+    /// One request from each broker, because a reply first goes to its request's broker.
     requests: Vec<ReceivedMessage>,
 }
 

@@ -1,7 +1,6 @@
-//! The client and the cluster in two runtimes, so that the cluster goes on while the client stalls.
+//! Runs the client and the cluster in separate runtimes, so that the cluster keeps running while the client stalls.
 //!
-//! Each runtime has a paused clock of its own. They take turns in one thread, a millisecond at a time. That doubles the
-//! cost of a run, so without a stall both machines share one runtime.
+//! Each runtime has its own paused clock. They alternate on one thread, a millisecond at a time. That doubles the cost of a run, so schedules without a stall use a single runtime.
 
 use std::{io, ptr, sync::Arc, time::Duration};
 
@@ -41,7 +40,7 @@ impl<'a> Machines<'a> {
         self.at_cluster(Instant::now) - self.elapsed
     }
 
-    /// A connector for the client, whose links and servers run at the cluster.
+    /// A connector for the client whose links and servers run in the cluster's runtime.
     pub(super) fn connector(&self, inner: impl Connector + 'static) -> Arc<dyn Connector> {
         Arc::new(Remote { inner: Arc::new(inner), runtime: self.cluster.handle().clone() })
     }
@@ -57,7 +56,7 @@ impl<'a> Machines<'a> {
         }
     }
 
-    /// Runs only the cluster. The client then continues in the worst order: its expired timers come before the responses in its sockets.
+    /// Runs only the cluster for `time`. The client then resumes in the worst order: its expired timers fire before it reads the responses in its sockets.
     pub(super) fn stall_client(&mut self, time: Duration) {
         assert!(!ptr::eq(self.client, self.cluster), "a stall needs two runtimes");
         self.client.block_on(async {
@@ -73,7 +72,7 @@ impl<'a> Machines<'a> {
     }
 }
 
-/// Dials in another runtime, which so gets the tasks that the dial spawns.
+/// Dials in another runtime, so that the tasks spawned by the dial run there.
 #[derive(Debug)]
 struct Remote {
     inner: Arc<dyn Connector>,

@@ -11,26 +11,26 @@ use crate::support::{group_brokers::messages_of, group_network::Exchange};
 /// One send of the application.
 pub(super) struct Call {
     pub(super) number: usize,
-    /// Its place in the order in which the producer accepted the calls.
+    /// The call's position in the order in which the producer accepted calls.
     pub(super) rank: usize,
     pub(super) called: Duration,
-    /// When its timeout began. That of a submitted message begins when `submit` returns.
+    /// When the call's timeout started. For a submitted message, that is when `submit` returns.
     pub(super) began: Duration,
     pub(super) ended: Duration,
     /// The attempts of its receipt, or its error.
     pub(super) result: Result<Vec<Attempt>, SendError>,
-    /// The requests with its message that brokers got, in the order of their arrival.
+    /// The requests with this message that brokers received, in arrival order.
     pub(super) requests: Vec<SeenRequest>,
 }
 
-/// A request that a broker got.
+/// A request that a broker received.
 #[derive(Clone)]
 pub(super) struct SeenRequest {
     pub(super) broker: String,
     opaque: Opaque,
-    /// The place of this copy among all messages that brokers got.
+    /// This copy's position among all messages that brokers received.
     pub(super) position: usize,
-    /// When the client began the attempt, at the latest.
+    /// An upper bound on when the client started the attempt.
     pub(super) began: Duration,
     arrived: Duration,
     /// When the response reached the client's socket. [`Duration::MAX`] if the connection ended before the broker responded.
@@ -38,7 +38,7 @@ pub(super) struct SeenRequest {
     status: Option<i32>,
 }
 
-/// Gives each call its requests. `start` is by the clock of the cluster, and `one_way` is half a round trip.
+/// Attaches to each call its requests. `start` is on the cluster's clock, and `one_way` is half a round trip.
 pub(super) fn add_requests(calls: &mut [Call], exchanges: &[Exchange], start: Instant, one_way: Duration) {
     let mut position = 0;
     for exchange in exchanges {
@@ -81,7 +81,7 @@ impl Call {
         self.requests.iter().filter(|it| it.is_stored()).map(|it| it.answered).min()
     }
 
-    /// At a full link, a request arrives long after its attempt began. The duration of the attempt gives a closer time.
+    /// Refines the requests' start times from their attempts' durations. On a saturated link, a request arrives long after its attempt started.
     pub(super) fn backdate_requests(&mut self) {
         // A call of `request` outlasts its send, which ends with the response to the last attempt.
         let last = self.attempts().last().and_then(|last| self.requests.iter().find(|it| it.is_of(last)));
@@ -110,7 +110,7 @@ impl SeenRequest {
     }
 
     pub(super) fn is_refused(&self) -> bool {
-        // The model has status 1 only for a reply whose requester is not connected.
+        // The model returns status 1 only for a reply whose requester is not connected.
         matches!(self.status, Some(1 | 2))
     }
 }

@@ -1,4 +1,4 @@
-//! A load, a cluster and one trouble, and the times that follow from them. Times count from the start of the simulation.
+//! An overload schedule: a load, a cluster and one fault (`Trouble`), and the times derived from them. Times count from the start of the simulation.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(super) struct Schedule {
     pub(super) seed: u64,
     pub(super) kind: Kind,
     pub(super) trouble: Trouble,
-    /// How long the trouble lasts.
+    /// How long the fault lasts.
     pub(super) length: Duration,
     pub(super) brokers: usize,
     pub(super) round_trip: Duration,
@@ -63,11 +63,11 @@ pub(super) enum Trouble {
     Busy,
     /// The name server refuses connections when the load begins.
     NameServerDown,
-    /// The name server answers nothing when the load begins.
+    /// The name server does not respond when the load begins.
     NameServerFrozen,
     /// The client's runtime does not run.
     Stall,
-    /// It lasts as long as the calls do.
+    /// A steady workload that lasts for the whole run.
     Steady(Workload),
 }
 
@@ -75,13 +75,13 @@ pub(super) enum Trouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bottleneck {
     QueueingBrokers,
-    /// They refuse a request that has waited 200 ms.
+    /// Brokers that refuse a request after it has waited 200 ms.
     RefusingBrokers,
     Link,
 }
 
 impl Schedule {
-    /// Plain sends with the default timeout, to two near brokers.
+    /// Plain sends with the default timeout, to two nearby brokers.
     pub(super) fn scripted(trouble: Trouble, length: Duration) -> Self {
         Self {
             seed: 0,
@@ -102,7 +102,7 @@ impl Schedule {
         }
     }
 
-    /// Any 72 successive seeds pair each of the eight kinds with each of nine troubles.
+    /// Any 72 consecutive seeds pair each of the eight kinds of send with each of the nine faults.
     pub(super) fn random(seed: u64) -> Self {
         let rng = &mut stream(seed, "overload");
         let timeout = pick(rng, [1_500, 3_000, 3_000, 5_000]) * MS;
@@ -119,7 +119,7 @@ impl Schedule {
             _ => Trouble::Stall,
         };
         let percent_of_timeout = match trouble {
-            // These lengths fill the bottleneck with the work of 0.7 to 1.7 timeouts.
+            // These durations queue 0.7 to 1.7 timeouts' worth of work at the bottleneck.
             Trouble::Burst(..) => (f64::from(rng.u32(70..170)) * HEADROOM / (factor - HEADROOM)) as u32,
             Trouble::Slow(_) | Trouble::OneFrozen => rng.u32(70..400),
             Trouble::AllFrozen | Trouble::Stall => rng.u32(50..150),
@@ -141,8 +141,7 @@ impl Schedule {
         }
     }
 
-    /// The same schedule with one broker, if this one has two equal brokers and its trouble ends within the
-    /// timeout.
+    /// The same schedule with one broker, if this schedule has two identical brokers and its fault ends within the timeout.
     pub(super) fn without_second_broker(&self) -> Option<Self> {
         let delay = if let Trouble::Slow(delay) = self.trouble { delay } else { Duration::ZERO };
         (self.brokers == 2 && self.trouble != Trouble::OneFrozen && self.length.max(delay) < self.timeout)
@@ -153,24 +152,24 @@ impl Schedule {
         &["a", "b", "c"][..self.brokers]
     }
 
-    /// When the trouble begins.
+    /// When the fault begins.
     pub(super) fn begins(&self) -> Duration {
         if matches!(self.trouble, Trouble::NameServerDown | Trouble::NameServerFrozen) {
-            // A client that has its route would not notice.
+            // A client that has already cached its route would not notice the fault.
             return LOAD_BEGINS;
         }
         LOAD_BEGINS + 2 * SECOND
     }
 
-    /// When the trouble ends.
+    /// When the fault ends.
     pub(super) fn ends(&self) -> Duration {
         self.begins() + self.length
     }
 
-    /// From when on sends have to be healthy again.
+    /// The time by which sends must have recovered.
     pub(super) fn recovered(&self) -> Duration {
         let drain = match self.trouble {
-            // The excess of the burst is served with the capacity that the normal load leaves.
+            // The burst's backlog drains with the capacity that the normal load leaves unused.
             Trouble::Burst(bottleneck, factor) => {
                 let utilisation = match (self.kind, bottleneck) {
                     // Each refusal leaves its whole queue idle for a round trip.
@@ -194,7 +193,7 @@ impl Schedule {
         self.ends() + drain + self.time_to_notice()
     }
 
-    /// The time that the client gets to notice the end of a trouble: a backoff, and round trips for a route and for what has waited.
+    /// The time allowed for the client to notice that a fault has ended: one backoff, plus round trips for a route lookup and for the waiting sends.
     pub(super) fn time_to_notice(&self) -> Duration {
         SECOND + 4 * self.round_trip
     }
@@ -206,7 +205,7 @@ impl Schedule {
         bottleneck != Bottleneck::RefusingBrokers && !self.kind.is_submitted()
     }
 
-    /// When each call begins. Calls have a random time within even slots, so that chance alone overloads nothing.
+    /// The start time of each call. Calls start at random times within evenly spaced slots, so that randomness alone causes no overload.
     pub(super) fn call_times(&self) -> Vec<Duration> {
         if let Trouble::Steady(workload) = self.trouble {
             // Evenly spaced calls need not wait for each other below the capacity, so the limit is sharp.
@@ -257,9 +256,9 @@ pub(super) fn pick<T: Copy, const N: usize>(rng: &mut Rng, values: [T; N]) -> T 
 
 /// The capacity of a bottleneck, as a multiple of the normal load.
 pub(super) const HEADROOM: f64 = 1.5;
-/// At least the bytes that a call needs besides its bodies. A transaction needs most, with its commit.
+/// An upper bound on a call's bytes besides its bodies. A transaction needs the most, because of its commit.
 pub(super) const HEADER_BYTES: u32 = 900;
-/// The time before is for preparations.
+/// When the load starts. The time before it is for setup.
 const LOAD_BEGINS: Duration = SECOND;
-/// Stands for the limit of unsent bytes that the transport sets on a real socket.
+/// Models the limit on unsent bytes that the transport sets on a real socket.
 const SOCKET_BYTES: usize = 16 << 10;

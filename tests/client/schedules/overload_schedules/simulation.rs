@@ -1,4 +1,4 @@
-//! Builds the cluster of a schedule, and causes its trouble while the load runs.
+//! Builds a schedule's cluster, and injects its fault while the load runs.
 
 use rocketmq_client::MessageQueue;
 
@@ -37,7 +37,7 @@ pub(super) fn simulate(schedule: &Schedule) -> Vec<Call> {
             assert!(machines.elapsed() < HOUR, "a call never ends in {schedule:?}");
             machines.run_for(SECOND);
         }
-        // A request of the last calls may still be on its way.
+        // A request from the last calls may still be in transit.
         machines.run_for(SECOND);
 
         let mut calls = runtime.block_on(load).expect("the load does not panic");
@@ -80,12 +80,12 @@ fn link(schedule: &Schedule, host: &Host) -> Link {
     link.with_socket_buffer(schedule.socket_bytes)
 }
 
-/// Runs the machines from the beginning of the trouble to its end.
+/// Runs both machines for the duration of the fault.
 fn run_trouble(schedule: &Schedule, machines: &mut Machines<'_>, cluster: &Cluster, host: &Host) {
     let freeze = |server| machines.at_cluster(|| cluster.brokers().backlogs.freeze(server, schedule.length));
     let fail_sends = |fault| SENDS.into_iter().for_each(|code| host.fail(code, fault));
     match schedule.trouble {
-        // The times of the calls make the burst.
+        // The burst is already part of the call times.
         Trouble::Burst(..) => {}
         Trouble::Slow(delay) => fail_sends(Fault::DelayResponse(delay)),
         Trouble::Steady(workload) => {

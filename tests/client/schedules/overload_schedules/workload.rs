@@ -32,7 +32,7 @@ impl Workload {
         let workload = Self {
             delay: timeout.mul_f64(log_uniform(rng, 1.0 / 30.0..2.0)),
             is_one_slow: rng.bool(),
-            // The manual states the lower limit for `submit`. The upper one keeps a run short.
+            // The lower bound is the documented minimum for `submit`. The upper bound keeps a run short.
             bandwidth: bandwidth.clamp(1e5, 4e6) as u32,
             load: log_uniform(rng, 0.3..3.0),
         };
@@ -65,8 +65,7 @@ impl Workload {
         of_link.min(f64::from(permits) / held.as_secs_f64())
     }
 
-    /// The part of the capacity that the kind of send can use. The window of `submit` only grows with responses
-    /// that take up to a quarter of the timeout. With slower ones, its initial size is a further limit.
+    /// The part of the capacity that this kind of send can use. `submit`'s window grows only if responses take at most a quarter of the timeout. With slower responses, its initial size also limits the rate.
     pub(super) fn usable_capacity(&self, schedule: &Schedule) -> f64 {
         let capacity = self.capacity(schedule);
         let needed = self.time_needed(schedule);
@@ -106,7 +105,7 @@ impl Workload {
     }
 }
 
-/// Draws each order of magnitude equally often.
+/// Draws from a log-uniform distribution over `range`.
 fn log_uniform(rng: &mut Rng, range: Range<f64>) -> f64 {
     range.start * (range.end / range.start).powf(rng.f64())
 }

@@ -1,7 +1,6 @@
 //! How long a request waits at a server that is frozen, or has a limited capacity.
 //!
-//! Each request code has a queue of its own, as brokers have thread pools for sends, pulls and heartbeats. So a broker with a long queue of
-//! sends still answers a probe at once, and a frozen one does not.
+//! Each request code has its own wait queue, just as brokers have separate thread pools for sends, pulls and heartbeats. A broker with a backlog of sends therefore still responds to a probe at once, whereas a frozen broker does not.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +21,7 @@ pub(crate) struct Capacity {
     pub(crate) max_wait: Option<Duration>,
 }
 
-/// The end of a request's wait.
+/// How a request leaves the wait queue, and after how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
     ServedAfter(Duration),
@@ -55,12 +54,12 @@ impl Backlogs {
         !self.pools.is_empty()
     }
 
-    /// Holds all requests that arrive at `server` within `time` until its end.
+    /// Freezes `server` for `time`. Requests that arrive meanwhile wait until the freeze ends.
     pub(crate) fn freeze(&mut self, server: &str, time: Duration) {
         self.frozen_until.insert(server.to_owned(), Instant::now() + time);
     }
 
-    /// Puts `request` behind the earlier ones with its code.
+    /// Queues `request` behind earlier requests with the same code.
     pub(crate) fn enqueue(&mut self, server: &str, request: &Command) -> Turn {
         let now = Instant::now();
         let queued_at = self.frozen_until.get(server).map_or(now, |until| now.max(*until));

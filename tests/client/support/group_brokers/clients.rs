@@ -89,7 +89,7 @@ impl Brokers {
             if is_new(&mut self.members, &group) {
                 self.notify_at(&caller.server, Some(&group));
             }
-            // A second entry only harms members that divide queues by their ids.
+            // A duplicate entry only harms members that assign queues by client id.
             let ids = self.ids_at(&caller.server, Some(&group));
             if !id.ends_with("@noshare") && BTreeSet::from_iter(&ids).len() < ids.len() {
                 self.violations.push(format!("an id is listed twice: {ids:?}"));
@@ -106,7 +106,7 @@ impl Brokers {
         }
     }
 
-    /// Forgets the clients of the connections that have ended. A producer also loses a newer connection for replies.
+    /// Unregisters the clients of closed connections. A producer also loses its reply connection, even if that is newer.
     pub(crate) fn forget_clients(&mut self, has_ended: impl Fn(&Caller) -> bool) {
         for (_, producer) in self.producers.extract_if(.., |_, it| has_ended(&it.caller)) {
             self.reply_connections.remove(&(producer.caller.server.broker, producer.id));

@@ -1,4 +1,4 @@
-//! Which host has had each message in its hands, and for how long. Only a fault in that place and time can make the message come twice.
+//! Records which host has held each message, and for how long. Only a fault at that place and time can explain a duplicate.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Brokers;
 
-/// A host has had a message of a queue.
+/// One occasion on which a host handled a message.
 #[derive(Clone, Debug)]
 pub(crate) struct Custody {
     pub(crate) host: usize,
@@ -31,7 +31,7 @@ pub(crate) enum Handling {
 pub(crate) struct Custodies {
     /// Off by default, because other tests measure the heap.
     pub(crate) is_recording: bool,
-    /// The host whose request is being answered.
+    /// The host whose request is being processed.
     pub(super) host: usize,
     by_message: BTreeMap<usize, Vec<Custody>>,
 }

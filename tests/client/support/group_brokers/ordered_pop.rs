@@ -1,5 +1,4 @@
-//! Ordered POP: a queue delivers nothing while a message of its last response is neither acked nor visible again. The committed offset is
-//! that of the first message without an ack.
+//! Ordered POP: a queue is blocked while any message of its last response is unacked and still invisible. The committed offset is the offset of the first unacked message.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,9 +13,9 @@ use crate::support::values::number;
 pub(super) struct OrderedDelivery {
     attempt_id: String,
     pop_time: i64,
-    /// How many responses in a row before this one have had each of its offsets.
+    /// For each offset in this response, the number of consecutive earlier responses that contained it.
     counts: BTreeMap<usize, usize>,
-    /// When each message without an ack is visible again.
+    /// When each unacked message becomes visible again.
     unacked: BTreeMap<usize, Instant>,
 }
 
@@ -28,7 +27,7 @@ impl OrderedDelivery {
 }
 
 impl Brokers {
-    /// Until when an ordered POP is held at most, and what ends that earlier.
+    /// If an ordered POP has to wait, returns the end of that wait and the notification that can end it early.
     pub(super) fn hold_in_order(
         &self,
         broker: &str,
@@ -54,7 +53,7 @@ impl Brokers {
         if offsets.is_empty() || queue.delivery.blocks_until(request).is_some() {
             return status(210, "no new message");
         }
-        // A request with the id of the last one is the same attempt.
+        // A request that reuses the previous attempt id counts as the same attempt.
         let step = usize::from(queue.delivery.attempt_id != text(request, "attemptId"));
         let count = |offset| (offset, queue.delivery.counts.get(&offset).map_or(0, |count| count + step));
         queue.delivery = OrderedDelivery {
@@ -96,7 +95,7 @@ impl Brokers {
         }
     }
 
-    /// The message keeps the time of its delivery.
+    /// Changes an ordered message's invisible time. The message keeps its original POP time.
     pub(super) fn change_in_order(&mut self, broker: &str, request: &Command, pop_time: i64) -> Response {
         let queue = self.queue(&queue_of(broker, request));
         if queue.delivery.pop_time == pop_time {
@@ -116,5 +115,5 @@ fn visible_at(request: &Command) -> Instant {
     Instant::now() + Duration::from_millis(number(request, "invisibleTime").cast_unsigned())
 }
 
-/// What marks the receipt handle of an ordered message.
+/// The revive queue id that marks an ordered message's receipt handle.
 pub(super) const REVIVE_QUEUE: i64 = 999;

@@ -1,4 +1,4 @@
-//! Unordered POP: the committed offset passes a message at its delivery, and one that is not acked in time is copied to a retry topic.
+//! Unordered POP: the committed offset advances on delivery, and a message that is not acked in time is copied to a retry topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ pub(super) struct Lease {
     record: usize,
     until: Instant,
     retry_queue: MessageQueue,
-    /// Whether the next delivery has a higher attempt.
+    /// Whether the next delivery counts as a new attempt.
     is_counted: bool,
 }
 
@@ -36,12 +36,12 @@ impl Brokers {
         self.leases.iter().filter(|lease| lease.is_counted).count()
     }
 
-    /// Whether a message is invisible, and may come again.
+    /// Whether any message is invisible and may be redelivered.
     pub(crate) fn has_leases(&self) -> bool {
         !self.leases.is_empty()
     }
 
-    /// Until when a POP is held at most, if there is no message for it, and what ends that earlier.
+    /// If no message is available for a POP, returns the end of its wait and the notification that can end it early.
     pub(crate) fn hold_pop(
         &mut self,
         broker: &str,
@@ -99,7 +99,7 @@ impl Brokers {
         self.queues.keys().filter(is_read).cloned().collect()
     }
 
-    /// Applies a reset, and corrects an offset that the queue does not have. The latest position of a broker is its last message.
+    /// The offset for the next POP, after applying any reset and clamping to the queue's range. For a broker, the "latest" position is the last message.
     pub(super) fn pop_offset(&mut self, name: &MessageQueue, from_first: bool) -> usize {
         let queue = self.queue(name);
         let end = queue.records.len();
@@ -141,11 +141,11 @@ impl Brokers {
         }
     }
 
-    /// Ends only one. In paused time, an extension and a POP after a reset can make the same handle.
+    /// Ends at most one lease. In paused time, an extension and a POP after a reset can produce identical handles.
     fn end_lease(&mut self, handle: &Handle) {
         if let Some(index) = self.leases.iter().position(|lease| lease.handle == *handle) {
             self.log[self.leases.remove(index).record].committed_at = Some(Instant::now());
-            // The census of the simulation would count spare capacity as growth of the client.
+            // The simulation's leak check would attribute spare capacity to the client.
             self.leases.shrink_to(4 * self.leases.len());
         }
     }
@@ -170,7 +170,7 @@ impl Brokers {
         }
     }
 
-    /// Makes a new lease, also if the old one has ended.
+    /// Creates a new lease, even if the old lease has expired.
     pub(super) fn change_invisible_time(&mut self, broker: &str, request: &Command) -> Response {
         if is_ordered(request) {
             return self.change_in_order(broker, request, handle_of(broker, request).pop_time);
@@ -214,6 +214,6 @@ fn set_bits(base64: &str) -> impl Iterator<Item = usize> {
     const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let digits = base64.chars().filter_map(|digit| DIGITS.find(digit));
     let bits = digits.flat_map(|digit| (0..6).rev().map(move |bit| digit >> bit & 1 == 1));
-    // Base64 has the highest bit of each byte first.
+    // Base64 encodes each byte's highest bit first.
     bits.enumerate().filter(|(_, is_set)| *is_set).map(|(at, _)| at ^ 7)
 }

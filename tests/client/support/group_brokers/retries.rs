@@ -1,4 +1,4 @@
-//! What brokers do with a failed message: a send-back, or a copy that is sent to the group's retry topic or dead letters.
+//! How brokers handle a failed message: as a send-back, or as a copy sent to the group's retry topic or dead-letter queue.
 //!
 //! A copy can be pulled at once, whatever its delay, unless a test sets [`Brokers::delays_copies`].
 
@@ -16,9 +16,9 @@ use crate::support::values::number;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendBacks {
     Accepted,
-    /// Its store refuses them.
+    /// The broker's store refuses send-backs.
     Refused,
-    /// `brokerPermission=4`: it refuses them, and routes show its queues as not writable. It still stores copies of failed messages.
+    /// `brokerPermission=4`: the broker refuses send-backs, and routes show its queues as read-only. It still stores copies of failed messages.
     ReadOnly,
 }
 
@@ -91,14 +91,14 @@ impl Brokers {
         queue.records[queue.first..].contains(&index)
     }
 
-    /// An ordinary send, which creates a missing topic. The property `RECORD` tells the original.
+    /// Handles a failed message's copy as an ordinary send, which creates a missing topic. The `RECORD` property identifies the original.
     pub(super) fn send_copy(&mut self, broker: &str, request: &Command) -> Response {
         let (topic, properties) = (text(request, "b"), text(request, "i"));
         let properties = decode_properties(&properties);
         let original = properties.get("RECORD").and_then(|index| index.parse::<usize>().ok());
         let (Some(original), Some(group)) = (original, topic.strip_prefix(RETRY).or(topic.strip_prefix(DLQ)))
         else {
-            self.violations.push(format!("a send to {topic} is no copy of a failed message: {properties:?}"));
+            self.violations.push(format!("a send to {topic} is not a retry or dead letter: {properties:?}"));
             return status(1, "unexpected");
         };
         let queue = MessageQueue::new(&*topic, broker, number(request, "e").max(0) as u32);

@@ -1,4 +1,4 @@
-//! What producers send: single messages, batches, and replies to requests. Of a body, only its length is kept.
+//! Handles producers' sends: single messages, batches and replies. Only the length of each body is stored.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -8,7 +8,7 @@ use rocketmq_transport::{Code, Command, Request, Response};
 
 use super::{Brokers, Handling, Record, SEND, SEND_REPLY, SendBacks, header, size, status, text};
 
-/// The property with the number by which a test knows a message that it sends.
+/// The property that carries a test's number for a message.
 pub(crate) const MESSAGE: &str = "MESSAGE";
 pub(super) const CLUSTER: &str = "main";
 pub(crate) const REPLY_TOPIC: &str = "main_REPLY_TOPIC";
@@ -61,7 +61,7 @@ impl Brokers {
     }
 }
 
-/// A body of up to 4 MiB that takes no memory of its own.
+/// A body of up to 4 MiB that shares one static buffer.
 pub(crate) fn body_of(length: usize) -> Bytes {
     static ZEROS: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; 4 << 20]);
     Bytes::from_static(&ZEROS[..length])
@@ -93,7 +93,7 @@ fn record(queue: &MessageQueue, length: usize, properties: &str) -> Record {
     }
 }
 
-/// The length of the body, and the properties, of each message of `send`.
+/// The body length and properties of each message in `send`.
 fn entries(send: &Command) -> Vec<(usize, String)> {
     if text(send, "m") != "true" {
         return vec![(send.body().len(), text(send, "i"))];
@@ -112,7 +112,7 @@ fn entries(send: &Command) -> Vec<(usize, String)> {
 }
 
 const PUSH_REPLY: i32 = 326;
-/// The fields of a reply that is passed on, each with its name in a send.
+/// The fields of a forwarded reply, each paired with its name in the send request.
 const REPLY_FIELDS: [(&str, &str); 9] = [
     ("producerGroup", "a"),
     ("topic", "b"),

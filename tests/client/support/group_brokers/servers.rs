@@ -1,6 +1,6 @@
 //! The master and the replica of each broker: their addresses, clocks, outages and elections.
 //!
-//! A replica has the messages of its master, unless replication has stalled. It has offsets of its own.
+//! A replica holds its master's messages, unless replication has stalled. It keeps separate consumer offsets.
 
 use std::collections::BTreeMap;
 
@@ -16,16 +16,16 @@ use super::{Brokers, Queue, retries::SendBacks, sends::CLUSTER, with_body};
 pub(crate) struct Broker {
     pub(crate) has_replica: bool,
     pub(crate) is_master_down: bool,
-    /// The name server has removed it from all routes.
+    /// Whether the name server has removed the broker from all routes.
     pub(crate) is_unlisted: bool,
-    /// The time of its clock when the cluster was made, in milliseconds since the Unix epoch.
+    /// The broker's clock when the cluster was created, in milliseconds since the Unix epoch.
     pub(crate) epoch_ms: i64,
     pub(crate) send_backs: SendBacks,
     /// The group's `retryQueueNums`.
     pub(crate) retry_queues: u32,
-    /// It does not know the group, and does not create it.
+    /// Whether the broker neither knows nor auto-creates the group.
     pub(crate) lacks_group: bool,
-    /// The status with which it confirms a message that it has stored.
+    /// The status with which the broker confirms a stored message.
     pub(crate) send_status: i32,
     /// 1 or 2. The replica has the other port.
     master_port: u16,
@@ -57,7 +57,7 @@ pub(crate) struct Server {
     pub(crate) port: u16,
 }
 
-/// When the cluster was made. The clocks of brokers follow the paused time from there.
+/// When the cluster was created. The brokers' clocks follow paused time from that instant.
 #[derive(Debug)]
 pub(super) struct Created(Instant);
 
@@ -107,13 +107,13 @@ impl Brokers {
         self.queues.values_mut().for_each(|queue| queue.saved = queue.committed);
     }
 
-    /// Takes back the commits that the master of `broker` has not saved, as a kill does.
+    /// Discards the commits that the master of `broker` has not saved, as a kill does.
     pub(crate) fn lose_unsaved_offsets(&mut self, broker: &str) {
         self.queues_at(broker).for_each(|(_, queue)| queue.committed = queue.saved);
         self.reopen_from(broker, |queue| queue.saved);
     }
 
-    /// Counts the records of each queue as uncommitted from the offset that `remains` of its commits.
+    /// Marks each queue's records as uncommitted, starting from the surviving offset that `remains` returns.
     fn reopen_from(&mut self, broker: &str, remains: fn(&Queue) -> Option<usize>) {
         let offsets = self.queues_at(broker).map(|(name, queue)| (name.clone(), remains(queue)));
         for (name, offset) in Vec::from_iter(offsets) {
@@ -121,7 +121,7 @@ impl Brokers {
         }
     }
 
-    /// Ends the master with its connections, and with what it has only in memory.
+    /// Stops the master, closing its connections and discarding its in-memory state.
     pub(crate) fn stop_master(&mut self, broker: &str) {
         self.broker_mut(broker).is_master_down = true;
         self.locks.retain(|(_, queue), _| queue.broker() != broker);

@@ -1,4 +1,4 @@
-//! The rules of the model that a consumer only meets after a fault.
+//! Tests of the model's rules that a consumer encounters only after a fault.
 
 use std::sync::Arc;
 

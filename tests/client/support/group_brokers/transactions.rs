@@ -1,4 +1,4 @@
-//! Transactions: their ends, and the checks of those that stay undecided.
+//! Transactions: commits, rollbacks, and the broker's checks of undecided transactions.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::records::{Place, record_at};
 #[derive(Debug)]
 pub(crate) struct HalfMessage {
     record: Record,
-    /// As they were sent.
+    /// The properties as the producer sent them.
     properties: String,
     stored_at: Instant,
     checks: usize,
@@ -28,7 +28,7 @@ impl Brokers {
         receipt
     }
 
-    /// The first decision stands, as it does behind the proxy.
+    /// Commits or rolls back a transaction. The first decision wins, as it does behind the proxy.
     pub(super) fn end_transaction(&mut self, request: &Command) -> Response {
         if let Some(half) = self.half_messages.remove(&size(request, "tranStateTableOffset"))
             && size(request, "commitOrRollback") == COMMIT
@@ -38,7 +38,7 @@ impl Brokers {
         status(0, "")
     }
 
-    /// One round of checks at each running master. A check also counts if the group has no producer there.
+    /// Runs one round of checks on each running master. A check counts towards the limit even if the group has no producer there.
     pub(crate) fn check_transactions(&mut self) {
         for (offset, mut half) in std::mem::take(&mut self.half_messages) {
             if !self.broker(half.record.queue.broker()).is_master_down
@@ -54,7 +54,7 @@ impl Brokers {
         }
     }
 
-    /// Asks the producers of the group in turn.
+    /// Sends a check to one of the group's producers, chosen round-robin.
     fn ask_about(&self, offset: usize, half: &HalfMessage) {
         let Record { queue, body, .. } = &half.record;
         let properties = decode_properties(&half.properties);

@@ -1,4 +1,4 @@
-//! Others who use a cluster: operators, and Java programs that keep running.
+//! A cluster's other users: operator requests, and long-running Java programs.
 
 use std::fs;
 
@@ -26,8 +26,7 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
-    /// Starts the program `class` of `tests/java` with Apache's client 5.5.0. Its output is kept in the folder `name` of the cluster, so each
-    /// program needs another one.
+    /// Starts the program `class` from `tests/java` with Apache's client 5.5.0. Its output is kept in the cluster's subfolder `name`, so each program needs a unique name.
     ///
     /// # Errors
     ///

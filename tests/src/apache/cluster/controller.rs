@@ -63,7 +63,7 @@ pub(super) fn controlled(
             .with("controllerAddr", controller.to_string())
             .with("brokerId", "-1")
             .with("brokerRole", "SLAVE")
-            // No election only because the machine is slow.
+            // A slow machine must not trigger an election.
             .with("controllerHeartBeatTimeoutMills", "60000")
     };
     Ok(brokers.into_iter().map(configure).collect())

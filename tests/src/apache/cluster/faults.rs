@@ -31,11 +31,11 @@ impl Cluster {
         self.member(member).process().kill()
     }
 
-    /// Shuts `member` down with SIGTERM, and waits for its end. A broker leaves the routes at once, and ends after about 10 seconds.
+    /// Shuts `member` down with SIGTERM, and waits for it to exit. A broker leaves the routes at once, and exits after about 10 seconds.
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended before, or does not end within a minute.
+    /// [`HarnessError`] if it has already exited, or does not exit within a minute.
     ///
     /// # Panics
     ///
@@ -77,7 +77,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended, or is not suspended within a minute.
+    /// [`HarnessError`] if it has exited, or is not suspended within a minute.
     ///
     /// # Panics
     ///
@@ -90,7 +90,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended.
+    /// [`HarnessError`] if it has exited.
     ///
     /// # Panics
     ///

@@ -28,17 +28,16 @@ impl Proxy {
 }
 
 impl Cluster {
-    /// Starts a proxy, and waits until it serves routes. Version 4 has none.
+    /// Starts a proxy, and waits until it serves routes. Version 4 has no proxy.
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] has the output of the process if it does not start.
+    /// [`HarnessError`] includes the process's output if it does not start.
     pub fn start_proxy(&self) -> Result<Proxy, HarnessError> {
         self.start_proxy_with(&[])
     }
 
-    /// The same with further `settings`. One with a dot in its name is a property of Java.
-    /// A proxy with access control is ready when it asks for a user.
+    /// Starts a proxy with extra `settings`. A name that contains a dot is a Java system property. A proxy with access control counts as ready once it demands a user name.
     ///
     /// # Errors
     ///
@@ -55,7 +54,7 @@ impl Cluster {
         Ok(Proxy { node: node.wait_until_ready(check_proxy)?, _folder: folder })
     }
 
-    /// Waits until the proxy of a [broker inside one](crate::apache::BrokerSpec::in_proxy) serves routes.
+    /// Waits until a [local-mode proxy](crate::apache::BrokerSpec::in_proxy) serves routes.
     ///
     /// # Errors
     ///

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, check_registered, lists_broker, text};
 use crate::apache::{error::HarnessError, node::CLUSTER_NAME, rpc, wait::wait_until};
 
-/// The settings of a topic at one broker, as a name server has them.
+/// A topic's settings at one broker, as a name server reports them.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueData {
@@ -22,10 +22,9 @@ pub struct QueueData {
 }
 
 impl Cluster {
-    /// Waits until all name servers have all brokers in the route of `topic`, each with settings that are `expected`.
+    /// Waits until every name server's route for `topic` lists all brokers, each with settings that satisfy `expected`.
     ///
-    /// A name server ignores a registration with the data version of the previous one, and a broker that changes two topics at once can
-    /// give both the same version. The old settings then stay in the route, so the brokers are made to register again.
+    /// A name server ignores a registration whose data version is unchanged, and a broker that changes two topics at once can give both changes the same version. The old settings would then stay in the route, so this method makes the brokers register again.
     ///
     /// # Errors
     ///
@@ -76,7 +75,7 @@ impl Cluster {
             .try_for_each(|name_server| rpc::call(name_server, UNREGISTER_BROKER, &fields, "").map(drop))
     }
 
-    /// The error is the route.
+    /// Checks the route on all name servers. The error contains the unexpected route.
     fn check_route(&self, topic: &str, expected: impl Fn(&QueueData) -> bool) -> Result<(), String> {
         self.name_servers().into_iter().try_for_each(|name_server| {
             let route = text(rpc::call(name_server, GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)], ""))?;
@@ -86,8 +85,7 @@ impl Cluster {
         })
     }
 
-    /// Makes the brokers register all topics under a new data version, by setting their permission to reading and writing. One that is
-    /// still starting is left alone.
+    /// Makes the brokers register all topics under a new data version, by setting their permission to read and write. Brokers that are still starting are skipped.
     ///
     /// # Errors
     ///
@@ -103,7 +101,7 @@ impl Cluster {
     }
 }
 
-/// The whole route is not valid JSON, because it has numbers as keys.
+/// Parses only the queue data. The whole route is not valid JSON, because it uses numbers as keys.
 fn queue_data(route: &str) -> Option<Vec<QueueData>> {
     let (_, list) = route.split_once(r#""queueDatas":"#)?;
     serde_json::Deserializer::from_str(list).into_iter().next()?.ok()

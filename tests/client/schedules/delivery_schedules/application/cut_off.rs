@@ -1,4 +1,4 @@
-//! Reports a handler of an unordered member that is dropped halfway. Only the end of its process, a reset or its own timeout may do that.
+//! Detects an unordered member's handler being cancelled. Only a process exit, a reset or the handler's own timeout may cancel it.
 
 use std::{mem, thread, time::Duration};
 
@@ -24,7 +24,7 @@ impl Handler {
         RunningCall { handler: self, first, began: Instant::now() }
     }
 
-    /// Records that the process may stop its calls after `time`.
+    /// Records that the process may cancel its handler calls after `time`.
     pub(crate) fn may_stop_after(&self, time: Duration) {
         *lock(&self.stops_at) = Some(Instant::now() + time);
     }

@@ -1,13 +1,12 @@
-//! Each duplicate needs a cause. A delivery is a duplicate unless the one before it has failed.
+//! The "explained duplicates" invariant: every duplicate needs a cause. A redelivery is a duplicate unless the previous delivery failed.
 //!
-//! An incident is a cause only if it has met the message: it was at a process that had the message, or at the message's broker or queue, and it
-//! began before the send was over or the record was committed. The model of the brokers has that evidence, as each message's [`Custody`].
+//! An incident is a cause only if it affected the message. It must have hit the message's broker or queue, or a process that held the message, and must have begun before the send finished or the record was committed. The broker model records that evidence as each message's [`Custody`].
 //!
-//! | the message comes again | causes |
-//! |---|---|
-//! | to a consumer that has kept its queue | an operator, or the timeout of the handler |
-//! | by POP | an operator, a crash, the network or an outage; its own handler, if that was too slow for a shutdown |
-//! | to the next owner of its queue, or as another record | also handlers that were too slow for a hand-over, or an orphaned lock |
+//! The accepted causes depend on how the message is redelivered:
+//!
+//! - To a consumer that kept its queue: an operator, or the handler's timeout.
+//! - Through POP: an operator, a crash, the network or an outage; or the message's own handler, if it was too slow for a shutdown.
+//! - To the queue's next owner, or as another record: also handlers that were too slow for a hand-over, or an orphaned lock.
 //!
 //! A deployment or a refused send is never a cause.
 
@@ -18,18 +17,18 @@ use tokio::time::Instant;
 use super::incidents::{Cause, Incidents, Place};
 use crate::support::group_brokers::{Brokers, Custody, Handling};
 
-/// A call of a handler with one message.
+/// One delivery of a message to a handler.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Delivery {
     pub(crate) record: usize,
-    /// The number of the process, and how often it has taken the queue. `None` if queues have no owners.
+    /// The process number, and how many times the queue has been assigned to that process. `None` with POP, where queues have no owners.
     pub(crate) owner: Option<(usize, usize)>,
     pub(crate) at: Instant,
     pub(crate) is_finished: bool,
 }
 
 impl Delivery {
-    /// Why this delivery may repeat an `earlier` one.
+    /// The cause that explains why this delivery duplicates `earlier`, if there is one.
     pub(super) fn cause(&self, earlier: &Self, brokers: &Brokers, incidents: &Incidents) -> Option<Cause> {
         if self.owner.is_some() && !earlier.is_finished && self.at - earlier.at >= PROCESS_TIMEOUT {
             return Some(Cause::SlowHandler);
@@ -52,7 +51,7 @@ impl Delivery {
                 }
                 Handling::SetBack(_) => (custody.from, of_consumer),
             };
-            // What was over before the earlier delivery of a record cannot have caused this one.
+            // An incident that ended before the record's earlier delivery cannot have caused this redelivery.
             let since = if is_same_record { custody.from.max(earlier.at) } else { custody.from };
             let incident =
                 incidents.at(&place, since).rfind(|it| it.from <= until && causes.contains(&it.cause))?;
@@ -64,7 +63,7 @@ impl Delivery {
     fn possible_causes(&self, earlier: &Self, place: &Place, incidents: &Incidents) -> &'static [Cause] {
         use Cause::{Crash, Database, Network, Operator, OrphanedLock, Outage, SlowHandler};
         if self.owner.is_none() {
-            // A POP consumer keeps the message of a slow handler invisible, until a shutdown stops that handler.
+            // A POP consumer keeps a slow handler's message invisible, unless a shutdown cancels that handler.
             let has_shut_down = incidents
                 .at(place, earlier.at)
                 .any(|it| it.cause == Cause::Deployment && it.from >= earlier.at);
@@ -74,7 +73,7 @@ impl Delivery {
                 &[Operator, Crash, Network, Outage]
             }
         } else if self.record == earlier.record && self.owner == earlier.owner {
-            // The consumer knows its own position, whatever becomes of its commits.
+            // The consumer knows its own position even if its commits are lost.
             &[Operator]
         } else {
             &[Operator, Crash, Network, OrphanedLock, Outage, SlowHandler, Database]
@@ -82,7 +81,7 @@ impl Delivery {
     }
 }
 
-/// The default of the consumers that pull.
+/// The default handler timeout of pull and group consumers.
 pub(crate) const PROCESS_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// The default of a producer. The response to a stored send can be lost for this long.
+/// A producer's default timeout. For this long after a message is stored, a fault can still lose the response.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! The faults and changes of a schedule: what each one is, where and when.
+//! Incidents: the faults and changes that a schedule injects, each with its cause, place and time span.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use super::bounds::{AFTERMATH, DELAY, RECOVERY};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// A process ends without the time to finish its messages.
+    /// A process exits without time to finish its messages.
     Crash,
-    /// The hand-over lock of a process that has ended expires, and the owner of the queue has yet to take it.
+    /// A dead process's hand-over lock expires, and the queue's owner has not acquired it yet.
     OrphanedLock,
     /// Requests or connections are lost, late or refused.
     Network,
@@ -41,7 +41,7 @@ impl Cause {
     }
 }
 
-/// A process, a broker or a queue, or a process at one of those. A part that is not named can be any.
+/// The scope of an incident: a process, a broker or a queue, or a process's traffic with a broker or queue. `None` matches anything.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     process: Option<usize>,
@@ -50,7 +50,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// For the database, which all handlers share, and for questions about the whole service.
+    /// Matches every place. Used for the database, which all handlers share, and for queries about the whole service.
     pub(crate) const ANYWHERE: Self = Self { process: None, broker: None, queue: None };
 
     pub(crate) fn process(process: usize) -> Self {
@@ -88,9 +88,9 @@ pub(super) struct Incident {
 }
 
 impl Incident {
-    /// When it can last have an effect.
+    /// The last instant at which the incident can have an effect.
     fn felt_until(&self) -> Instant {
-        // These leave no timeout, connection or route to recover from.
+        // These causes leave no timeout, connection or route to recover from.
         if matches!(self.cause, Cause::SlowHandler | Cause::OrphanedLock) {
             self.until
         } else {
@@ -99,7 +99,7 @@ impl Incident {
     }
 }
 
-/// In the order of their beginnings.
+/// All incidents, ordered by start time.
 #[derive(Debug, Default)]
 pub(crate) struct Incidents(Vec<Incident>);
 
@@ -110,17 +110,17 @@ impl Incidents {
         self.0.push(Incident { cause, place, from, until: from + time });
     }
 
-    /// Those that can have had an effect at `place` from `since` on.
+    /// The incidents that may have affected `place` at or after `since`.
     pub(super) fn at(&self, place: &Place, since: Instant) -> impl DoubleEndedIterator<Item = &Incident> {
         self.0.iter().filter(move |it| it.felt_until() >= since && it.place.overlaps(place))
     }
 
-    /// Whether a cause that `applies` can have had an effect at `place` from `since` on.
+    /// Whether an incident whose cause satisfies `applies` may have affected `place` at or after `since`.
     pub(crate) fn any(&self, place: &Place, since: Instant, applies: impl Fn(Cause) -> bool) -> bool {
         self.at(place, since).any(|it| applies(it.cause))
     }
 
-    /// When a healthy message has to be processed that was `stored` at `place` behind a `backlog`. An incident after that time excuses nothing.
+    /// The processing deadline of a healthy message that was `stored` at `place` behind a `backlog`. An incident that begins after the deadline does not extend it.
     pub(super) fn deadline(&self, place: &Place, stored: Instant, backlog: Duration) -> Instant {
         let delaying = self.0.iter().filter(|it| it.cause.delays_messages() && it.place.overlaps(place));
         delaying.fold(stored + DELAY + backlog, |deadline, incident| match incident.from <= deadline {

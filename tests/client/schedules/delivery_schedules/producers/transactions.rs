@@ -1,4 +1,4 @@
-//! Transactions whose outcome is a row in a database, with the checker of the manual.
+//! Transactions whose outcome is recorded as a database row, with the transaction checker that the guide recommends.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// The transactions of all processes, by the numbers of their messages.
+/// The transactions of all processes, by message number.
 #[derive(Default)]
 pub(crate) struct Database(Mutex<BTreeMap<usize, Progress>>);
 
@@ -65,7 +65,7 @@ impl Traffic {
         transactional.build().expect("valid settings")
     }
 
-    /// The checker of `process`. Its first calls for a transaction may take minutes, or fail.
+    /// The transaction checker of `process`. Its first calls for a transaction may take minutes, or fail.
     async fn check(self: Arc<Self>, process: usize, message: ReceivedMessage) -> TransactionState {
         let number = message.property(MESSAGE).and_then(|it| it.parse().ok()).expect("a number");
         self.application.judge().note(format!("p{process} is asked about m{number}"));
@@ -97,7 +97,7 @@ impl Producers {
         *lock(&self.transactional) = new;
     }
 
-    /// Writes for up to a minute. Then commits, rolls back, or leaves either to the checks.
+    /// Simulates a database write of up to a minute. Then commits, rolls back, or leaves the decision to the broker's checks.
     pub(super) async fn transact(&self, topic: &str, mut rng: Rng) {
         let Some((number, transaction)) = self.begin(topic).await else { return };
         sleep(between(&mut rng, MS, MAX_WRITE / 2)).await;
@@ -113,13 +113,13 @@ impl Producers {
         if let Err(error) = ended {
             judge.call_failed(&self.place(), began, Cause::fails_sends, error);
         }
-        // A lost commit waits for a checker, which need not be healthy.
+        // A lost commit has to wait for a transaction checker, which may be slow or failing.
         if judge.incidents.any(&self.place(), began, Cause::fails_sends) {
             judge.allow_delay(number);
         }
     }
 
-    /// Writes the row of a payment and never commits, as a process does that is about to crash.
+    /// Writes a payment's row but never commits, like a process that is about to crash.
     pub(crate) async fn abandon_payment(&self) {
         if let Some((number, _)) = self.begin(PAYMENTS).await {
             self.decide(number, true);
@@ -155,5 +155,5 @@ impl Producers {
     }
 }
 
-/// After this time, a checker takes a missing row for a rollback.
+/// After this time, a transaction checker treats a missing row as a rollback.
 const MAX_WRITE: Duration = Duration::from_secs(120);

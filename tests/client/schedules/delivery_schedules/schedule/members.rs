@@ -1,4 +1,4 @@
-//! Schedules in which the members of a group come and go within milliseconds.
+//! Schedules in which group members join and leave within milliseconds.
 
 use fastrand::Rng;
 

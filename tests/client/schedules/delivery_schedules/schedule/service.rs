@@ -1,7 +1,6 @@
 //! Schedules of a service: episodes of work and faults, each followed by an audit and an idle period.
 //!
-//! Times are drawn evenly over their orders of magnitude, from a second to hours. So each timer of the client and of the brokers meets
-//! events that are shorter than it, and longer ones.
+//! Durations are log-uniform, from a second to hours. Every client and broker timer is therefore tested with both shorter and longer events.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ pub(crate) const EVENTS: &str = "events";
 pub(crate) const MAILS: &str = "mails";
 pub(crate) const CLICKS: &str = "clicks";
 pub(crate) const PRICES: &str = "prices";
-/// Another service reads it. It is alone at its broker, so nothing but transactions keeps a client registered there.
+/// A topic that another service reads. It is the only topic on its broker, so only transactions keep a client registered there.
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const PAYMENTS_BROKER: &str = "c";
 pub(crate) const BROKERS: [&str; 3] = ["a", "b", PAYMENTS_BROKER];
@@ -50,21 +49,21 @@ pub(super) const GROUPS: [Group; 5] = [
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ServiceStep {
-    /// The calls of the producers, until the next audit.
+    /// Sets the producers' load until the next audit.
     Load(Load),
-    /// Messages that another service has stored at once.
+    /// Another service stores a backlog in this topic all at once.
     Backlog(&'static str, Backlog),
     /// A process submits this many messages of 10 kB.
     Import(usize),
     /// The bytes per second of each link, until the next audit.
     Bandwidth(u32),
-    /// The same for the direction to the brokers.
+    /// Like `Bandwidth`, but only for the direction towards the brokers.
     Upstream(u32),
     /// The brokers' `maxMessageSize`, until the next audit.
     MaxMessageSize(usize),
     /// Brokers refuse all sends with status 215.
     Throttle(Duration),
-    /// A process reaches no server.
+    /// One process cannot reach any server.
     Partition(Duration),
     CloseForWriting(&'static str, Duration),
     Restart(Restart),
@@ -78,13 +77,13 @@ pub(crate) enum ServiceStep {
     DatabaseFails(Duration),
     /// All handlers wait.
     DatabaseHangs(Duration),
-    /// The next process to go writes the rows of five payments, and commits none.
+    /// The next process to exit writes the rows of five payments, and commits none of their transactions.
     AbandonPayments,
-    /// This many topics come and go, each with a producer and a consumer of its own.
+    /// Creates, uses and removes this many topics, each with its own producer and consumer.
     Churn(usize),
-    /// Ends the load, waits until nothing is owed, and judges the cost since the last audit.
+    /// Stops the load, waits until nothing is outstanding, and checks the cost since the last audit.
     Audit,
-    /// Counts tasks, heap and tables of the first process at rest, and compares them with the first count.
+    /// Measures the idle first process's tasks, heap and tables, and compares them with the first measurement.
     Census,
 }
 
@@ -93,7 +92,7 @@ pub(crate) struct Load {
     /// The mean time between two calls of a process.
     pub(crate) pause: Duration,
     pub(crate) max_body: usize,
-    /// The longest time of a slow handler.
+    /// The maximum duration of a slow handler call.
     pub(crate) max_work: Duration,
 }
 
@@ -168,12 +167,12 @@ impl Schedule {
         Self { seed, ..Self::scripted_service(&script.steps) }
     }
 
-    /// A service with two to four processes that runs for `span` or longer. Beyond a day, it has a census on its first and its last day.
+    /// A service with two to four processes that runs for at least `span`. A run of more than a day measures resource use on its first and last days.
     pub(crate) fn of_service(seed: u64, span: Duration) -> Self {
         let mut script = Script::new(seed, (span / 10).min(12 * HOUR));
         script.scale(Step::Join, script.processes - 2);
         let mut has_census = false;
-        // Consecutive seeds begin with different episodes, so a few short schedules have them all.
+        // Consecutive seeds begin with different episodes, so a few short schedules cover them all.
         for number in seed as usize * EPISODES.len().div_ceil(3).. {
             if script.elapsed >= span {
                 break;
@@ -193,7 +192,7 @@ impl Schedule {
     }
 }
 
-/// A time from `shortest` to `longest`. Each order of magnitude is as likely as the others.
+/// A log-uniform duration between `shortest` and `longest`.
 pub(crate) fn between(rng: &mut Rng, shortest: Duration, longest: Duration) -> Duration {
     let time = shortest.mul_f64(longest.div_duration_f64(shortest).max(1.0).powf(rng.f64()));
     Duration::from_millis(time.as_millis() as u64)
@@ -220,16 +219,16 @@ const EPISODES: [fn(&mut Script); 18] = [
     Script::faults,
 ];
 
-/// A schedule that is being written.
+/// A builder for a service's schedule.
 struct Script {
     rng: Rng,
     steps: Vec<Step>,
     processes: usize,
     /// The broker that has elections. The other one has no replica.
     replicated: &'static str,
-    /// The least time that its steps take.
+    /// A lower bound on the duration of the steps so far.
     elapsed: Duration,
-    /// The limit of an idle period or a fault.
+    /// The maximum duration of an idle period or a fault.
     longest: Duration,
 }
 
@@ -264,7 +263,7 @@ impl Script {
         self.sleep(time);
     }
 
-    /// For a long period, the service scales in to two processes.
+    /// Adds an idle period. During a long one, the service scales down to two processes.
     fn idle(&mut self, shortest: Duration) {
         let time = self.time(shortest, self.longest);
         let spare = if time > 30 * MINUTE { self.processes - 2 } else { 0 };
@@ -287,7 +286,7 @@ impl Script {
         self.add(ServiceStep::Load(Load { pause, max_body, max_work: (self.longest / 4).min(30 * MINUTE) }));
     }
 
-    /// A load with small bodies and quick handlers, which excuses nothing.
+    /// A load with small bodies and fast handlers, which excuses no delay or duplicate.
     fn light_load(&mut self) {
         self.add(ServiceStep::Load(Load { pause: SECOND, max_body: 2_000, max_work: SECOND }));
     }
@@ -384,7 +383,7 @@ impl Script {
         self.sleep(MINUTE);
     }
 
-    /// Large messages on a slow link, beside a load of small ones.
+    /// Large messages on a slow link, alongside a load of small messages.
     fn store_large_messages(&mut self, pause: Duration) {
         let rate = pick(&mut self.rng, [1_000_000, 2_000_000, 12_500_000]);
         self.add(ServiceStep::Bandwidth(rate));
@@ -487,7 +486,7 @@ impl Script {
         self.add(ServiceStep::Churn(topics));
     }
 
-    /// Up to three faults that may overlap, under a load that goes on after them.
+    /// Up to three faults that may overlap, under a load that continues after them.
     fn faults(&mut self) {
         let time = self.time(SECOND, 3 * HOUR);
         let pause = (time / 300).max(SECOND);
@@ -501,7 +500,7 @@ impl Script {
             _ => self.load(pause, 4 << 20),
         }
         self.sleep_up_to(MINUTE);
-        // Only one fault keeps a process from the brokers for long. Otherwise no checker might be left.
+        // Only one fault cuts a process off from the brokers for long. Otherwise no transaction checker might remain reachable.
         self.long_fault(time);
         for _ in 0..self.rng.u8(..3) {
             self.sleep_up_to(time);

@@ -1,4 +1,4 @@
-//! The audit after each episode of a service: nothing is owed, and the cost was within its bounds.
+//! The audit after each episode of a service: no deliveries are outstanding, and the cost stayed within its bounds.
 
 use std::mem::take;
 
@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct Period {
     began: Instant,
     pub(super) first_record: usize,
-    /// The judge knows the records before this one.
+    /// The first record that has not been reported to the invariant checker.
     next_record: usize,
 }
 
@@ -31,7 +31,7 @@ impl Simulation<'_> {
     pub(super) async fn audit(&mut self) {
         self.traffic.load.send_replace(None);
         self.end_faults().await;
-        // The delays of retries grow with the time for which their messages have failed.
+        // Retry delays grow with the time for which a message has been failing.
         let limit = Instant::now() + 10 * MINUTE + 2 * self.period.began.elapsed();
         loop {
             let over_at = self.application.judge().incidents.over_at();
@@ -66,7 +66,7 @@ impl Simulation<'_> {
         self.begin_period();
     }
 
-    /// Forgets the period that has ended, unless its history is needed.
+    /// Starts a new audit period, unless a violation needs the previous period's history.
     pub(super) fn begin_period(&mut self) {
         if self.has_failed() {
             return;
@@ -92,7 +92,7 @@ impl Simulation<'_> {
             || brokers.has_leases()
     }
 
-    /// Tells the judge of new records, and reads those of the payments as their service would.
+    /// Reports new records to the invariant checker, and consumes payment records on behalf of the external service.
     fn read_log(&mut self) {
         let brokers = self.cluster.brokers();
         let mut judge = self.application.judge();

@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Simulation<'_> {
-    /// It is no incident, so it excuses no duplicate and no slow hand-over.
+    /// Applies `limits` to one process. This is not an incident, so it excuses neither duplicates nor slow hand-overs.
     pub(super) fn limit(&mut self, limits: Limits) {
         for topic in self.schedule.groups().iter().flat_map(|group| group.topics) {
             self.application.judge().allow_backlog(topic, limits.time);
@@ -41,7 +41,7 @@ impl Simulation<'_> {
                 self.application.judge().report(Violation::NoProgress, error.to_string());
             }
         }
-        // Later duplicates need a cause of their own.
+        // Wait until the seek no longer excuses duplicates.
         sleep(MINUTE + bounds::AFTERMATH).await;
     }
 }

@@ -19,7 +19,7 @@ impl Simulation<'_> {
         self.queues.iter().for_each(|queue| self.cluster.brokers().copy_offsets(queue.broker()));
     }
 
-    /// The master returns with its offsets, so no old message is excused.
+    /// Stops a master for `time`. It returns with its offsets, so messages from before the group's start stay forbidden.
     pub(super) fn outage(&mut self, time: Duration) {
         let (cluster, broker) = (self.cluster.clone(), self.any_queue().broker().to_owned());
         if !cluster.brokers().broker(&broker).is_master_down {
@@ -29,7 +29,7 @@ impl Simulation<'_> {
         }
     }
 
-    /// Elects the replica of a service's broker, which has all messages. To the judge it is an outage, so no consumer that keeps its queue may repeat any.
+    /// Elects a fully caught-up replica in a service. The invariant checker treats this as an outage, so a consumer that keeps its queue must not redeliver anything.
     pub(super) fn fail_over(&mut self, broker: &'static str, outage: Duration) {
         self.incident(Cause::Outage, Place::broker(broker), outage);
         self.stop_master(broker);
@@ -43,10 +43,9 @@ impl Simulation<'_> {
         self.cluster.brokers().stop_master(broker);
     }
 
-    /// The group has run for a while before, so it has had the time to commit to the replica.
+    /// Elects a replica, after the group has run long enough to copy its commits to that replica.
     ///
-    /// Only the consumer that has pulled a lost message can tell that another one has its offset. So a group that runs has one member,
-    /// which stays until it has had the time to notice.
+    /// Only the consumer that pulled a lost message can notice that its offset was reused. So if messages are lost, a running group is reduced to one member, which stays until it has had time to notice.
     pub(super) async fn elect(&mut self, Election { lost, copies_offsets, stops_group }: Election) {
         if lost > 0 {
             self.keep_processes(1).await;
@@ -78,7 +77,7 @@ impl Simulation<'_> {
         if stops_group {
             self.join();
         }
-        // Later messages would hide an offset past the end from a consumer that has not looked yet.
+        // Give consumers time to notice an offset past the end of the queue, which later messages would hide.
         sleep(45 * SECOND).await;
     }
 
@@ -88,13 +87,12 @@ impl Simulation<'_> {
         let count = self.rng.usize(1..7);
         let (new, mut judge) = (self.store(name, count), self.application.judge());
         judge.note(format!("{name} has the offset {committed:?}"));
-        // Without an offset in the queue a consumer is in doubt, and delivers.
+        // Without a valid offset, a consumer cannot know where the group was, and may deliver old messages.
         if committed.is_none_or(|offset| offset > records.len()) {
             self.cluster.brokers().reopen(name, 0..usize::MAX);
             records.iter().for_each(|message| judge.permit(*message));
         }
-        // Messages with the offsets of lost ones are passed for good if the queue has reached the committed offset before a consumer
-        // looks. With POP it is the broker that passes them.
+        // Messages that reuse lost offsets are skipped permanently if the queue grows to the committed offset before a consumer checks it. With POP, the broker itself skips them.
         let passed = committed.unwrap_or(0).saturating_sub(records.len());
         if self.schedule.kind == Kind::Pop || (is_stopped && count >= passed) {
             new.into_iter().take(passed).for_each(|message| judge.excuse(message));

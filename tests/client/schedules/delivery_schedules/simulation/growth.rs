@@ -1,4 +1,4 @@
-//! Whether a process that never restarts grows, as topics, producers and consumers come and go.
+//! Leak detection: checks that a long-lived process does not grow while topics, producers and consumers are created and dropped.
 
 use std::{error::Error, time::Duration};
 
@@ -24,19 +24,19 @@ use crate::{
     },
 };
 
-/// What the first process has at rest.
+/// The resources that the first process holds while idle.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Census {
-    /// With those that serve its connections.
+    /// Live tasks, including the model's tasks that serve the process's connections.
     tasks: usize,
-    /// The bytes that the thread has allocated, without the messages of the brokers. They include each table of the client.
+    /// The bytes allocated by this thread, excluding the brokers' messages. This covers all of the client's tables.
     heap: i64,
     peers: usize,
     requests_in_flight: usize,
 }
 
 impl Simulation<'_> {
-    /// No other message may be stored meanwhile: the records of these topics are removed from the end of the log.
+    /// Creates, uses and removes short-lived topics. No other message may be stored meanwhile, because their records are truncated from the end of the log.
     pub(super) async fn churn(&mut self, topics: usize) {
         let records = self.cluster.brokers().log.len();
         for number in 0..topics {
@@ -50,16 +50,16 @@ impl Simulation<'_> {
                     .report(Violation::Neighbour, format!("{name} ends with {used:?}"));
             }
         }
-        // The held requests of the last consumers end first.
+        // Let the last consumers' long polls expire first.
         sleep(MINUTE).await;
         self.cluster.brokers().queues.retain(|queue, _| !queue.topic().contains("tenant-"));
         self.cluster.brokers().log.truncate(records);
-        // The client looks the routes up for ten more minutes, which is no idle cost.
+        // The client refreshes these routes for ten more minutes, which must not count as idle cost.
         sleep(11 * MINUTE).await;
         self.begin_period();
     }
 
-    /// Sends to the topic `name` with an old and a new producer, and reads it with a new consumer. Their groups have the same name.
+    /// Sends to the topic `name` with an existing and a new producer, and reads it with a new consumer. The new groups are also called `name`.
     async fn use_topic(&self, name: &str, number: usize) -> Result<(), Box<dyn Error>> {
         let process = &self.processes[0];
         let client = &process.client;
@@ -82,11 +82,11 @@ impl Simulation<'_> {
         }
     }
 
-    /// Leaves the first process alone and idle, until it has forgotten what it no longer uses.
+    /// Stops all other processes, and lets the first one idle until it has evicted its unused state.
     pub(super) async fn come_to_rest(&mut self) {
         self.keep_processes(1).await;
         self.audit().await;
-        // A producer remembers its last 8,192 transactions, and this load would take weeks to reach that limit.
+        // Replace the transactional producer. It remembers its last 8,192 transactions, and this load would take weeks to reach that cap.
         let process = &self.processes[0];
         process
             .producers
@@ -94,7 +94,7 @@ impl Simulation<'_> {
             .expect("a service has producers")
             .replace_transactional(&process.client)
             .await;
-        // The pipes of a link keep the memory of their longest frame.
+        // Replace the connections, because a link's pipes retain the capacity of their largest frame.
         self.cut(Duration::ZERO);
         sleep(60 * MINUTE).await;
         self.audit().await;
@@ -106,7 +106,7 @@ impl Simulation<'_> {
         self.censuses.push(census);
     }
 
-    /// The medians of five minutes. The lowest counts would depend on chance: held requests end together, for one round trip.
+    /// The median counts over five minutes. Minimums would depend on chance, because long polls expire together and are then absent for one round trip.
     async fn median_counts(&self) -> Census {
         let mut samples = Vec::new();
         for _ in 0..301 {

@@ -1,4 +1,4 @@
-//! Messages and consumers that must not hold up the others.
+//! The steps that test message isolation and neighbour isolation: one message or consumer must not block the others.
 
 use std::future::pending;
 
@@ -17,7 +17,7 @@ use crate::{
 
 impl Simulation<'_> {
     pub(super) async fn hang(&mut self) {
-        // The later messages of an ordered queue have to wait, and those of a batch share its handler.
+        // Later messages of an ordered queue have to wait, and the messages of a batch share one handler call.
         if self.schedule.kind == Kind::OrderedGroup || self.schedule.has_batches {
             return;
         }

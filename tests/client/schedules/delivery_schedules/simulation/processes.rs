@@ -1,4 +1,4 @@
-//! The steps in which processes come, go and lose their requests.
+//! The steps in which processes join, leave, crash and lose requests.
 
 use std::{mem::take, sync::Arc, time::Duration};
 
@@ -62,7 +62,7 @@ impl Simulation<'_> {
                 });
                 let buffered =
                     if needs_full_buffer { SMALL_BUFFER } else { self.schedule.buffered.unwrap_or(1_024) };
-                // On a full link, a response can be on its way for longer than the short time.
+                // On a saturated link, a response can be in transit for longer than the short invisible time.
                 let invisible_time = if self.schedule.has_slow_cluster() { 60 } else { 10 } * SECOND;
                 Some(Tuning {
                     buffered,
@@ -88,7 +88,7 @@ impl Simulation<'_> {
         process
     }
 
-    /// A service loses its oldest process but the first, which runs for the whole schedule.
+    /// Removes a random process or, in a service, the second oldest: the first runs for the whole schedule.
     fn remove_process(&mut self) -> Process {
         let is_service = self.schedule.profile == Profile::Service;
         let process =
@@ -100,7 +100,7 @@ impl Simulation<'_> {
     pub(super) fn leave(&mut self, bound: Duration) {
         let process = self.remove_process();
         if bound < SECOND {
-            // The schedule leaves no time for a handler or a commit.
+            // Such a short shutdown leaves no time for a handler or a commit, so it counts as a crash.
             self.incident(Cause::Crash, Place::process(process.number), bound);
         }
         self.leaving.spawn(process.leave(bound));
@@ -112,8 +112,7 @@ impl Simulation<'_> {
         process.host.path().linger = unnoticed;
     }
 
-    /// Reports each hand-over lock that expires without a registered holder. The owner of its queue asks for it once a second, and a member
-    /// that joins in between gets it first.
+    /// Records an incident for each hand-over lock that expires without a registered holder. The queue's owner requests the lock once a second, so a member that joins in between can get it first.
     pub(super) fn watch_orphaned_locks(&self) {
         let cluster = self.cluster.clone();
         let application = Arc::clone(&self.application);
@@ -191,7 +190,7 @@ impl Simulation<'_> {
             broker.map_or(Place::ANYWHERE, Place::broker).in_process(host.number),
             time,
         );
-        // A path has one faulty broker, to which its earlier faults would move.
+        // A path supports only one faulty broker, so earlier faults would otherwise move to the new broker.
         if host.path().faulty_broker != broker {
             host.heal();
         }

@@ -1,4 +1,4 @@
-//! The steps in which an operator moves the group in one queue.
+//! The steps in which an operator resets the group's offset in one queue.
 
 use std::time::Duration;
 
@@ -16,12 +16,11 @@ use crate::{
     support::{network::MS, values::SECOND},
 };
 
-/// The time to follow a reset. A held pull takes up to 15 s of it.
+/// The time allowed for a reset to take effect. A pending long poll accounts for up to 15 s of it.
 const GRACE: Duration = Duration::from_secs(20);
 
 impl Simulation<'_> {
-    /// No member comes or goes until the reset had to be followed, and a queue has its owner before: a reset that is pushed while it has
-    /// none, or to one that crashes before its commit, is lost with any client.
+    /// Resets one queue, keeping its owner and the membership stable until the grace period ends. Any client would lose a reset that is pushed while the queue has no owner, or to an owner that crashes before committing.
     pub(super) async fn reset(&mut self, Reset { state, is_forward, is_pushed }: Reset) {
         self.settle_ownership().await;
         if self.has_failed() {
@@ -47,7 +46,7 @@ impl Simulation<'_> {
         }
         sleep(GRACE).await;
         self.application.judge().forbid_passed(passed);
-        // A member that is still stuck repeats its message meanwhile.
+        // Give a member that is wrongly still stuck time to retry its message, which exposes it.
         sleep(3 * SECOND).await;
         self.release(&name, &backlog);
         self.settle().await;
@@ -66,7 +65,7 @@ impl Simulation<'_> {
         self.move_group(&name, offset, false);
     }
 
-    /// Tells the judge that the messages of a queue from `offset` on may come again, beginning within `time`.
+    /// Tells the invariant checker that a queue's messages from `offset` onwards may be redelivered, starting within `time`.
     pub(super) fn moved_back(&self, name: &MessageQueue, offset: usize, time: Duration) {
         self.cluster.brokers().reopen(name, offset..usize::MAX);
         self.incident(Cause::Operator, Place::queue(name), time);
@@ -103,8 +102,7 @@ impl Simulation<'_> {
         backlog.iter().for_each(|message| self.application.set_fate(*message, Fate::Fails(0)));
     }
 
-    /// Nothing is pushed to pull consumers, which are no members, and version 4 has no POP. For a stopped group it is the operator's tool
-    /// that stores the offset.
+    /// Applies a reset at the broker. Resets are never pushed to pull consumers, which are not members, or to POP consumers, which version 4 lacks. For a stopped group, the operator's tool stores the offset.
     fn move_group(&self, name: &MessageQueue, offset: usize, is_pushed: bool) {
         self.application.judge().note(format!("{name} is reset to {offset}"));
         let mut brokers = self.cluster.brokers();

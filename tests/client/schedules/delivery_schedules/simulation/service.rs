@@ -1,4 +1,4 @@
-//! The steps that only a service has: its load, its backlogs, and what links, brokers and its database do to it.
+//! The steps specific to a service: its load and backlogs, and the faults of its links, brokers and database.
 
 use std::{sync::Arc, time::Duration};
 
@@ -109,7 +109,7 @@ impl Simulation<'_> {
         self.queues.iter().filter(|queue| queue.topic() == topic).cloned().collect()
     }
 
-    /// Also tells the judge how long one process needs for it, with a margin.
+    /// Stores a backlog, and tells the invariant checker how long one process needs for it, with a margin.
     fn store_backlog(&mut self, topic: &str, backlog: Backlog) {
         let queues = self.queues_of(topic);
         let queue = &queues[self.rng.usize(..queues.len())];
@@ -174,7 +174,7 @@ impl Simulation<'_> {
 
     fn throttle(&mut self, time: Duration) {
         self.cluster.brokers().throttled_until = Some(Instant::now() + time);
-        // A send has to outlast a shorter one.
+        // Sends must survive shorter throttling, so that is not an incident.
         if time >= SECOND {
             BROKERS.iter().for_each(|broker| self.incident(Cause::Refusal, Place::broker(broker), time));
             self.heal_after(time, || ());
@@ -188,7 +188,7 @@ impl Simulation<'_> {
         self.heal_after(time, move || cluster.brokers().broker_mut(broker).is_unlisted = false);
     }
 
-    /// Members learn of it one by one, and divide different queues until all have. So any queue of their topic can be without an owner.
+    /// Records that `broker` drops out of the routes. Members notice at different times and meanwhile rebalance over different queue sets, so any queue of the topic may lack an owner.
     fn leaves_routes(&self, broker: &str, time: Duration) {
         self.incident(Cause::Refusal, Place::broker(broker), time);
         let groups = self.schedule.groups().into_iter().filter(|group| group.kind.divides_queues());

@@ -1,4 +1,4 @@
-//! The steps that make a cluster slow, and the bounds on what consumers may waste there.
+//! The steps that make a cluster slow, and the bounds on consumers' wasted work in such a cluster.
 
 use std::{mem::take, time::Duration};
 
@@ -18,7 +18,7 @@ impl Simulation<'_> {
         self.processes.iter().for_each(|process| process.host.path().latency = round_trip / 2);
     }
 
-    /// Limits the links, and stores a backlog that one of them needs 40 s for.
+    /// Limits the links' bandwidth, and stores a backlog that takes one link 40 s to transfer.
     pub(super) fn fill_links(&mut self, bytes_per_second: u32) {
         self.set_bandwidth(bytes_per_second);
         self.cluster.brokers().responses = PullResponses::Apache;
@@ -30,7 +30,7 @@ impl Simulation<'_> {
         }
     }
 
-    /// Waits until nothing is owed, and judges the waste since the last call. Then the cluster is fast again.
+    /// Waits until nothing is outstanding, checks the wasted work since the last call, and makes the cluster fast again.
     pub(super) async fn judge_waste(&mut self) {
         self.settle().await;
         self.set_round_trip(Duration::ZERO);
@@ -50,13 +50,13 @@ impl Simulation<'_> {
             .iter()
             .filter(|record| record.retries > 0 && !record.is_returned)
             .chain(&brokers.dead_letters);
-        // No request withdraws a POP that a broker holds. What it gets as its process exits comes again as a copy.
+        // A pending POP long poll cannot be cancelled. Messages that it receives while its process exits are redelivered as copies.
         let has_left = |custody: &Custody| self.processes.iter().all(|it| it.number != custody.host);
         let is_stranded = |message: &usize| {
             self.schedule.kind == Kind::Pop && brokers.custodies.of(*message).iter().any(has_left)
         };
         judge.check_copies(copies.map(|copy| copy.message).filter(|message| !is_stranded(message)));
-        // A process has one connection to the name server, and two to each broker. Only an unused one may be replaced.
+        // A process needs one connection to the name server and two to each broker. Only idle connections may be replaced.
         let limit = self.cluster.hosts() * (1 + 2 * self.schedule.brokers.len());
         let connections = self.cluster.connections() - judge.history.count("reason=idle");
         if connections > limit {
