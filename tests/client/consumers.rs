@@ -1,4 +1,4 @@
-//! What several kinds of consumer do alike.
+//! Behaviour shared by several kinds of consumer.
 
 pub(crate) mod batch_limits;
 mod failed_batches;

@@ -1,4 +1,4 @@
-//! A failed message comes again or becomes a dead letter, also where a broker would lose or refuse a send-back.
+//! A failed message is redelivered or dead-lettered, even where a broker would lose or refuse a send-back request.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -131,7 +131,7 @@ async fn a_resent_copy_that_a_queue_lock_turns_into_a_dead_letter_is_reported() 
     assert!(error.to_string().contains("too few queues"), "{error}");
 }
 
-/// The proxy does not show that a send-back is safe, so the messages are repeated in place there.
+/// A send-back cannot be verified as safe behind the proxy, so the messages are retried in place there.
 #[tokio::test(flavor = "multi_thread")]
 async fn first_failures_come_again_while_another_member_holds_a_queue_lock() {
     let without_timers = (cluster(), cluster().namesrv(), "rollout-no-timers".to_owned());
@@ -173,7 +173,7 @@ async fn the_doctor_finds_a_retry_topic_that_is_too_small_and_an_update_of_the_g
             set_retry_queues(cluster, name, queues);
             assert!(is_found().await, "{queues}");
         }
-        // A lower number must not hide the messages in the other queues.
+        // Lowering the number of retry queues must not hide the messages in the other queues.
         for queues in [4, 2] {
             run(cluster, &format!("group create -g {name} --update --retry-queues {queues}")).await;
             cluster.wait_for_route("%RETRY%enlarged", |it| (it.read_queue_nums, it.perm) == (4, 6)).unwrap();
@@ -189,7 +189,7 @@ async fn a_message_of_a_broker_that_is_not_writable_is_retried_and_given_up_at_a
     create_topics(&cluster, name);
     let client = client(&cluster);
     let sent = send(&client, orders(name, 4)).await;
-    // Such a broker still stores what is sent to it. As for producers, only the route keeps copies away.
+    // A read-only broker still stores what it is sent. As with producers, only the route keeps copies away from it.
     cluster.request(0, UPDATE_BROKER_CONFIG, &[], "brokerPermission=4").unwrap();
     let is_closed = async || {
         let route = run(&cluster, "route -t %RETRY%read-only").await.parse::<Value>().ok()?;
@@ -227,7 +227,7 @@ async fn failed_messages_of_a_static_topic_come_again_after_their_queue_has_move
     let member = started(member(&client(&cluster), name)).await;
     fail_once(&member, sent).await;
 
-    // What the second broker has at the positions of those messages is chance. The host shows that it is never asked to copy.
+    // The second broker may hold anything at those log positions. The store host shows that it is never asked to copy.
     send(&client(&cluster), orders(name, 1)).await;
     let first = next(&member).await;
     let producer = first.born_host();
@@ -250,7 +250,7 @@ async fn failed_messages_of_a_compacted_topic_come_again_and_no_others_in_their_
     let member = started(member(&client, name)).await;
     fail_once(&member, sent.clone()).await;
 
-    // A service that takes no copies gets no send-back with such a position either.
+    // Even if a service refuses copies, it must not get a send-back with such a position.
     let refusing = client_without_copies(cluster);
     let consumer = refusing.pull_consumer("compacted-reader", name).start(QueuePosition::Earliest);
     let first = timeout(PATIENCE, consumer.build().unwrap().receive()).await.unwrap().unwrap();
@@ -346,7 +346,7 @@ fn member(client: &Client, name: &str) -> GroupConsumerBuilder {
     client.group_consumer(name).subscribe(name, MessageFilter::All).start(QueuePosition::Earliest)
 }
 
-/// A client whose sends brokers refuse, as requests that they do not know.
+/// A client whose sends the brokers reject as unsupported requests.
 fn client_without_copies(cluster: &Cluster) -> Client {
     relayed_client(cluster, async |mut header: Value| {
         if header["code"] == SEND_MESSAGE {

@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// All groups read one topic, whose two queues get ten messages a second each. One thread runs them, so that the log has only their lines.
+/// All groups read one topic, whose two queues each get ten messages a second. They run on one thread, so that the log contains only their lines.
 #[tokio::test]
 async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java() {
     let cluster = cluster_for_consumers();
@@ -87,7 +87,7 @@ async fn until_both_members_are_busy(cluster: &Cluster) {
     }
 }
 
-/// Each group that falls behind has one line, and `rmq explain` finds the warnings.
+/// Checks that each lagging group logs one warning, and that `rmq explain` finds these warnings.
 async fn check_log(log: &Path) {
     let written = std::fs::read_to_string(log).expect("a text");
     for cause in ["handlers", "rate-limit", "key", "pause"] {
@@ -110,7 +110,7 @@ async fn check_log(log: &Path) {
     assert!(!explained.contains("No failure found") && !written.contains(HOT_KEY), "{explained}");
 }
 
-/// A group, its finding, and what its member says.
+/// Each group, the expected finding, and what its member reports.
 const CASES: [(&str, Option<&str>, &str); 7] = [
     ("lag-slow", Some("growing-lag"), "4 of 4 handlers busy"),
     ("lag-rate", Some("growing-lag"), "max_rate allows 5 messages a second"),

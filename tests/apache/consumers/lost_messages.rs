@@ -41,7 +41,7 @@ fn counting_pulls(
     (client, count)
 }
 
-/// The search of version 4 names the nearest message, so it cannot tell the first message of a queue from a new queue.
+/// Version 4's timestamp search returns the nearest message, so it cannot distinguish a queue's first message from a recreated queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_messages_of_a_quiet_topic_are_not_read_again() {
     let clusters = [(cluster_for_consumers(), "quiet-5"), (cluster_of_version_four(), "quiet-4")];
@@ -73,7 +73,7 @@ async fn a_start_just_past_the_end_of_a_new_topic_gets_all_its_messages() {
     }
 }
 
-/// Such messages keep the store host of their first record. A start past the end tells them by these properties.
+/// Such messages keep the store host of their first record. A consumer that starts past the end recognises them by these properties.
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_messages_and_transactions_show_that_they_were_stored_twice() {
     for (cluster, has_timers) in [(cluster_for_consumers(), true), (cluster_of_version_four(), false)] {
@@ -144,7 +144,7 @@ mod slow {
             cluster.request(elected, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running broker");
             let mut consumer = case.consumer(&case.client());
             if case.name.starts_with("quiet") {
-                // No message names the new master yet.
+                // No message has the new master as its store host yet.
                 consumer = case.started(consumer).await;
                 while case.committed().await == [Some(105)] {
                     sleep(Duration::from_millis(100)).await;
@@ -179,7 +179,7 @@ mod slow {
         let member = client.group_consumer(&*case.name).subscribe(&*case.name, MessageFilter::All);
         let member = member.start(QueuePosition::Earliest).max_pulls_per_queue(1).build().unwrap();
         case.receive_all(&AnyConsumer::Group(member), &sent).await;
-        // A response with old messages has eight.
+        // A response contains eight messages if they are old.
         assert!(pulls.load(Relaxed) <= 2_400 / 8 + 10, "{pulls:?} pulls");
     }
 

@@ -1,4 +1,4 @@
-//! A bad message or a stuck key beside healthy ones, with the real broker.
+//! A bad message or a stuck key among healthy ones, with the real broker.
 
 use std::{
     future::ready,

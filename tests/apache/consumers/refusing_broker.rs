@@ -1,6 +1,6 @@
 //! One of two brokers refuses a consumer that the other one serves.
 //!
-//! These tests have one thread, whose log they read.
+//! These tests are single-threaded, and read that thread's log.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +72,7 @@ async fn a_consumer_fails_if_all_brokers_refuse_it() {
     .await;
 }
 
-/// It waits for the regular lookup of the route.
+/// This test waits for the periodic route refresh.
 #[cfg(feature = "slow")]
 #[tokio::test]
 async fn a_topic_that_grows_to_a_broker_without_the_group_ends_no_running_consumer() {

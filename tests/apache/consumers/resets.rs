@@ -1,4 +1,4 @@
-//! A reset of offsets is followed in every state of a queue and its owner, and `rmq group reset` says whether it was.
+//! An offset reset is applied in every state of a queue and its owner, and `rmq group reset` reports whether it was.
 //!
 //! Each test has a topic with one queue, and a group of the same name.
 
@@ -115,7 +115,7 @@ async fn an_ordered_pop_consumer_follows_during_a_long_retry_delay() {
     consumer.shutdown(BUDGET).await;
 }
 
-/// The broker tells the reset to the pull that ends first, which is that of the previous owner.
+/// The broker reports the reset only to the first pull that completes, which is the previous owner's.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_follows_a_reset_that_the_held_pull_of_its_predecessor_uses_up() {
     let topic = Topic::with(cluster_for_consumers(), "reset-deployed", 20).await;
@@ -154,7 +154,7 @@ async fn a_pull_consumer_follows_a_reset_that_the_held_pull_of_its_predecessor_u
     new.shutdown(BUDGET).await;
 }
 
-/// The broker tells the reset to one of the pulls in flight. The responses to the others are from the old position.
+/// The broker reports the reset to only one of the pulls in flight. The other responses come from the old position.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_several_pulls_in_flight_delivers_everything_from_a_reset_on() {
     let (stored, target) = (4 * BACKLOG, 1_001);
@@ -193,7 +193,7 @@ async fn a_member_with_several_pulls_in_flight_delivers_everything_from_a_reset_
     member.shutdown(BUDGET).await;
 }
 
-/// Version 4 only passes a reset on to the members, and the only one does not own the queue.
+/// Version 4 only forwards a reset to the members, and the group's only member does not own the queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_without_an_owner_keeps_a_reset_at_version_four() {
     let topic = Topic::with(cluster_of_version_four(), "reset-unowned", 20).await;
@@ -243,13 +243,13 @@ async fn assert_java_follows(topic: &Topic) -> (Process, String) {
     topic.wait_for_report(&id, "commitOffset", |offset| offset == 20).await;
     let (out, _) = topic.command("--to earliest --output json", 0).await;
     assert_outcome(&out, "done", &id, "followed");
-    // It prints a line at its start, and one for each message.
+    // The Java member prints one line at startup, and one per message.
     eventually(|| Some(java.lines()).filter(|lines| lines.lines().count() > 40).ok_or_else(|| java.lines()))
         .await;
     (java, id)
 }
 
-/// New messages keep coming, so only the member's own report can show that it has been back.
+/// New messages keep arriving, so only the member's own report can show that it rewound.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_confirms_a_member_that_catches_up_at_once() {
     for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
@@ -394,7 +394,7 @@ impl Topic {
         (String::from_utf8_lossy(&ended.stdout).into(), String::from_utf8_lossy(&ended.stderr).into())
     }
 
-    /// Waits until the member `id` reports a number as `field` of the queue that is `expected`.
+    /// Waits until member `id` reports a value for the queue's `field` that satisfies `expected`.
     async fn wait_for_report(&self, id: &str, field: &str, expected: impl Fn(i64) -> bool) {
         let fields = [("consumerGroup", self.name), ("clientId", id), ("jstackEnable", "false")];
         eventually(|| {
@@ -410,8 +410,8 @@ impl Topic {
 
 /// More than a consumer buffers by default.
 const BACKLOG: i64 = 3_000;
-/// Time for the pulls to end, or to be held by the broker, which no event shows. If it is too short, a test is only easier to pass.
+/// Time for the pulls to complete or to be held by the broker, which no event signals. Too short a time only makes a test easier to pass.
 const SETTLING: Duration = Duration::from_secs(1);
-/// A broker looks for expired pulls every 5 s, so that of the previous owner ends long before that of the new one.
+/// A broker checks for expired pulls every 5 s, so the previous owner's pull expires long before the new owner's.
 const OLD_POLL: Duration = Duration::from_secs(6);
 const NEW_POLL: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! Broker a answers at the address of broker b, while no name server can be reached.
+//! Broker a responds at broker b's address while no name server is reachable.
 
 use std::{io, sync::Arc, time::Duration};
 

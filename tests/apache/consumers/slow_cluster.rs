@@ -1,4 +1,4 @@
-//! Consumers beside Java's at servers that answer slowly, and behind a full link. `--nocapture` prints the figures.
+//! Compares our consumers with Java's, at slow servers and over a saturated link. `--nocapture` prints the figures.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +40,7 @@ struct Path {
 
 #[derive(Debug)]
 struct Link {
-    /// Each server and its relay. Their texts have the same length, so a route keeps its own.
+    /// Each server and its relay. Both addresses have the same length as text, so rewriting a route does not change its length.
     addresses: Vec<(SocketAddr, SocketAddr)>,
     bytes_per_second: Option<u32>,
     traffic: Mutex<Traffic>,
@@ -54,7 +54,7 @@ struct Traffic {
 }
 
 impl Path {
-    /// The first of `servers` has the routes.
+    /// The first of `servers` serves the routes.
     fn open(servers: &[SocketAddr], bytes_per_second: Option<u32>) -> Self {
         let free = || TcpListener::bind("127.0.0.9:0").and_then(|it| it.local_addr()).expect("a free port");
         let addresses = Vec::from_iter(servers.iter().map(|server| (*server, free())));
@@ -118,7 +118,7 @@ impl FrameFilter for Link {
     }
 }
 
-/// The ids of the messages that handlers have got. They fail for the body `bad`.
+/// The ids of the messages that handlers have received. Handlers fail on the body `bad`.
 #[derive(Clone, Default)]
 struct Handled(Arc<Mutex<Vec<String>>>);
 

@@ -30,11 +30,11 @@ async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_fi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_is_received() {
     let cluster = cluster_for_consumers();
-    // These begin a young queue at its first message, and an empty queue becomes one. A pull consumer begins at the end in any case.
+    // These consumers start at offset 0 while a queue's first message is in memory, as it is after a send to an empty queue. A pull consumer always starts at the end.
     for_all(cases(cluster, "raced", 1, &[Kind::Group, Kind::Pop]), async |case| {
         let shared = Arc::new((case, OnceLock::new(), OnceCell::new()));
         let of_hook = Arc::clone(&shared);
-        // The consumer asks for the committed offset and for the end, in either order. The message comes before the second question.
+        // The consumer requests the committed offset and the end offset, in either order. The message arrives between the two requests.
         let client = relayed_client(cluster, move |mut header| {
             let shared = Arc::clone(&of_hook);
             async move {
@@ -48,7 +48,7 @@ async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_i
                     sent.get_or_init(|| case.send(1)).await;
                 }
                 if code == SEARCH_OFFSET_BY_TIMESTAMP {
-                    // As from a client whose clock is ahead, so that a search for the time of the start cannot make up for the race.
+                    // Simulates a client whose clock is ahead, so that a search for the start time cannot compensate for the race.
                     header["extFields"]["timestamp"] = "4000000000000".into();
                 }
                 header
@@ -110,7 +110,7 @@ async fn an_offset_past_the_end_skips_nothing_that_the_broker_has_stored_since_i
     .await;
 }
 
-/// A client to which brokers answer as if no queue were young: they name no 0 for a group without an offset.
+/// A client to which brokers respond as if all queues were old: they never return 0 for a group without an offset.
 ///
 /// Version 5 does that by itself only if the first message has expired or has left the page cache, which no setting brings about at once.
 fn client_with_old_queues(cluster: &Cluster) -> Client {
@@ -129,7 +129,7 @@ async fn consume_and_stop(case: &Case, client: &Client) {
     consumer.shutdown(BUDGET).await;
 }
 
-/// A member gets no queue. The other consumers have all.
+/// A group consumer is assigned no queue. The other kinds of consumer read all queues.
 fn with_fewest_queues(case: &Case, client: &Client) -> AnyConsumer {
     let name = &*case.name;
     match case.kind {
@@ -149,7 +149,7 @@ impl AllocationStrategy for NoQueues {
     }
 }
 
-/// The number of messages that the starts of `case` have passed, by their warnings.
+/// The number of messages that `case` skipped at startup, according to its warnings.
 fn passed(log: &LogSink, case: &Case) -> u64 {
     let lines = log.with_message("a start passes stored messages").into_iter();
     lines
@@ -301,7 +301,7 @@ mod slow {
         let old = case.started(AnyConsumer::Group(member(case.client()).build().unwrap())).await;
         let new = member(client_with_old_queues(cluster)).subscribe(&*case.name, MessageFilter::All);
         let new = case.started(AnyConsumer::Group(new.build().unwrap())).await;
-        // Half of the queues fall to the old member, which does not read them.
+        // Half of the queues are assigned to the old member, which does not read them.
         let sent = case.send(5).await;
         sleep(Duration::from_secs(61)).await;
         old.shutdown(BUDGET).await;

@@ -1,4 +1,4 @@
-//! Consumers while an operator turns off reading, their start, and what the proxy does not serve.
+//! Consumer status while an operator disables reading, during startup, and for requests that the proxy does not serve.
 
 use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
@@ -147,7 +147,7 @@ async fn assert_start_fixes_positions(cluster: &Cluster) {
     let committed = offsets.committed("ready-pop", queues.clone()).await;
     assert!(committed.iter().all(|(_, offset)| matches!(offset, Ok(Some(_)))), "{committed:?}");
     readers.send(&queues).await;
-    // A start takes no message, which would then be invisible for a minute, and moves no position.
+    // `start` must neither take a message, which would then be invisible for a minute, nor move a position.
     readers.pop.start().await.expect("a running broker");
     readers.receive_until(0, 0).await;
 }

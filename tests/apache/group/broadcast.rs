@@ -24,7 +24,7 @@ async fn each_member_gets_all_and_continues_from_its_file_behind_the_proxy() {
     assert_broadcast(cluster, proxy, "broadcast-proxied").await;
 }
 
-/// `name` is that of the topic and of the group.
+/// `name` names both the topic and the group.
 async fn assert_broadcast(cluster: &Cluster, namesrv: SocketAddr, name: &'static str) {
     cluster.create_topic(name, 4).expect("a running broker");
     let folder = tempfile::tempdir().expect("a temporary folder");

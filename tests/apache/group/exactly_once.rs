@@ -45,10 +45,10 @@ async fn no_row_is_missing_or_twice_after_a_scale_out_a_kill_and_a_freeze() {
     sleep(Duration::from_secs(3)).await;
     sent.extend(send(300).await);
     expect_rows(&database, &sent).await;
-    // Its rows are ahead of its commits.
+    // This process has written rows beyond its committed offsets.
     killed.kill().unwrap();
 
-    // The other one is frozen while a batch waits for the database, and tries to write it after the survivor has.
+    // The other process is frozen while a batch waits for the database, and tries to write that batch after the survivor has written it.
     database.execute_batch("BEGIN IMMEDIATE").unwrap();
     sent.extend(send(300).await);
     sleep(Duration::from_secs(3)).await;

@@ -1,4 +1,4 @@
-//! What the commands of `mqadmin` show of a group member and do to it, beside a Java member.
+//! How `mqadmin` commands display and affect our group member, next to a Java member.
 
 use std::{
     collections::BTreeSet,
@@ -90,7 +90,7 @@ async fn operate(cluster: &Cluster, version: &'static str) {
     reset(&mut admin, &member).await;
     feed_receive(&mut admin, &member, &of_java[0]).await;
     feed_run(&mut admin, &member, &of_java).await;
-    // Nothing that was fed has moved an offset, or has come back.
+    // No directly consumed message has moved an offset or been redelivered.
     admin.shows(&PROGRESS, &[&progress(&member, 3, 3)]).await;
     assert!(cluster.dead_letters(NAME).expect("a running broker").is_empty());
     member.shutdown(BUDGET).await;
@@ -135,7 +135,7 @@ async fn reset(admin: &mut MqAdmin, member: &GroupConsumer) {
     let again = [next(member).await, next(member).await, next(member).await];
     assert_eq!(BTreeSet::from_iter(again.iter().map(|it| it.queue_offset())), [0, 1, 2].into());
     admin.shows(&PROGRESS, &[&progress(member, 3, 0)]).await;
-    // Forward, past messages that are not finished.
+    // Resets forward, past unfinished messages.
     admin.shows(&to("now"), &["broker-a 1 3"]).await;
     admin.shows(&["consumerStatus", "-g", NAME, "-i", member.member_id()], &["[commitOffset=3,"]).await;
     again.into_iter().for_each(GroupDelivery::ack);

@@ -1,4 +1,4 @@
-//! Groups of Apache's push consumer that continue with ours.
+//! Migrating a group from Apache's push consumer to ours.
 
 use std::collections::BTreeSet;
 

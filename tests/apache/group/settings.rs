@@ -1,6 +1,6 @@
-//! A member that does not fit its group: other members differ from it, or the broker's settings of the group are in its way.
+//! A member whose settings conflict with those of other members, or with the broker's settings for the group.
 //!
-//! These tests have one thread, whose log they read.
+//! These tests are single-threaded, and read that thread's log.
 
 use std::{fmt::Debug, net::SocketAddr, time::Duration};
 

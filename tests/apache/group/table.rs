@@ -122,11 +122,11 @@ fn kill_and_freeze(server: Server<'_>, mode: Mode) {
     run.finish(server.cluster);
 }
 
-/// At each server, a concurrent group and one with order by key, each with two members that have settled.
+/// Starts an unordered group and a key-ordered group at each server, each with two members and a stable assignment.
 fn start_groups(servers: &[Server<'_>], name: &str) -> Vec<GroupRun> {
     let start = |server: Server<'_>, mode| {
         let mut run = GroupRun::start(server, name, mode, Load { pause: STEADY.pause, ..LIGHT });
-        // The replicas need it before the fault.
+        // The replicas need the retry topic before the fault.
         server.cluster.create_topic(&format!("%RETRY%{}", run.group), 1).expect("running brokers");
         for _ in 0..2 {
             run.join(server.cluster, Program::Rust);
@@ -188,5 +188,5 @@ fn broker() -> BrokerSpec {
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 
 const WITH_DEAD_LETTERS: Load = Load { failing: Some(100), has_dead_letters: true, ..STEADY };
-/// Leaves room to catch up after a long pause.
+/// Leaves enough capacity to catch up after a long pause.
 const LIGHT: Load = Load { pause: Duration::from_millis(150), failing: Some(100), ..STEADY };

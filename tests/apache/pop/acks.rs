@@ -35,7 +35,7 @@ async fn messages_whose_acks_share_a_request_are_not_delivered_again() {
     for result in settled.join_all().await {
         result.unwrap_or_else(|error| panic!("{error}"));
     }
-    // When a later message comes again, the invisible time of all others is over.
+    // Once a later message is redelivered, the invisible time of all the others has expired.
     let unacked = send(&client, [Message::new("acked-together", "unacked")]).await;
     for attempt in 1..=2 {
         let delivery = next(&consumer).await;

@@ -1,4 +1,4 @@
-//! Our consumer with the real broker.
+//! The POP consumer with the real broker.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -225,7 +225,7 @@ async fn assert_received(cluster: &Cluster, client: &Client, topic: &str, sent: 
     assert_same_as_java(cluster, topic, received.into_values().collect());
 }
 
-/// Compares each of the messages, which are all of the topic, with what Apache's consumer receives.
+/// Compares `received`, which must be all the topic's messages, with what Apache's consumer receives.
 pub(crate) fn assert_same_as_java(cluster: &Cluster, topic: &str, mut received: Vec<ReceivedMessage>) {
     let dumped = cluster.dump(topic).expect("a running broker");
     received.sort_by_key(|message| {

@@ -1,4 +1,4 @@
-//! A consumer whose application holds what it has received and reads nothing more, beside others of the same client.
+//! A consumer whose application holds its messages and stops receiving must not block the client's other consumers.
 
 use std::sync::Arc;
 

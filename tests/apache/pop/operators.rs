@@ -1,4 +1,4 @@
-//! What an operator does to a topic or group, under a running and a stopped consumer. And a consumer that is slower than its invisible time.
+//! Operator changes to a topic or group while a consumer is running or stopped, and a consumer that is slower than its invisible time.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +21,7 @@ use crate::{
     support::setup::{cluster_of, serving_consumers},
 };
 
-/// By itself, the broker would begin POP in each queue as in one whose first message is no longer in memory.
+/// A broker whose own POP start treats every queue as if its first message were no longer in memory.
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
@@ -51,7 +51,7 @@ async fn a_running_consumer_follows_the_number_of_queues() {
     topic.send(1, 0..10).await;
     topic.resize(1);
     topic.send(0, 10..20).await;
-    // The first queue is young, whatever the broker's setting for POP says.
+    // The first queue's first message is still in memory, regardless of the broker's POP setting.
     let received = ack_all(&consumer, (100..110).chain(10..20)).await;
     assert!(received.iter().all(|it| matches!(it.body()[0], 10..20 | 100..110)), "{received:?}");
     topic.resize(2);

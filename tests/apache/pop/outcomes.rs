@@ -1,4 +1,4 @@
-//! What becomes of the messages of a consumer, with the real broker.
+//! The outcomes of a POP consumer's messages, with the real broker.
 
 use std::convert::identity;
 

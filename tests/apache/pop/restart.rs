@@ -1,4 +1,4 @@
-//! Consumers in processes of their own, while one of two brokers and one of the consumers are killed, and another consumer is suspended.
+//! Consumers in separate processes, while one of two brokers and one consumer are killed, and another consumer is suspended.
 
 use std::{
     env,
@@ -41,7 +41,7 @@ async fn every_message_is_acked_although_a_broker_and_a_consumer_are_killed_and_
         cluster.restart(Member::Broker(0)).unwrap_or_else(|error| panic!("{error}"));
     });
 
-    // The broker may have carried out the last acks of the killed consumer, so these messages need not come again.
+    // The broker may have executed the killed consumer's last acks, so these messages need not be redelivered.
     let before = killed.lines();
     let last_acks = ConsumerLog::read([&*before]).unconfirmed();
     wait_for_acks([&mut suspended, &mut replacement], count - last_acks - last_ack(&before));
@@ -72,7 +72,7 @@ fn start_consumer(cluster: &Cluster, name: &str) -> Process {
     process.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Waits until the processes have written that this number of acks was confirmed. It blocks.
+/// Blocks until the processes have reported `count` confirmed acks.
 fn wait_for_acks(processes: [&mut Process; 2], count: usize) {
     wait_for_output(processes, |[one, other]| match last_ack(one) + last_ack(other) {
         acks if acks >= count => Ok(()),

@@ -36,7 +36,7 @@ async fn a_consumer_that_reaches_its_broker_late_gets_what_was_sent_since_its_st
         }
     });
     let consumer = case.consumer(&client);
-    // A start that is older than 5 s looks for the end that each queue had at that time.
+    // A start that has taken more than 5 s searches for the end that each queue had when the start began.
     let (started, sent) = tokio::join!(timeout(Duration::from_secs(6), consumer.start()), async {
         sleep(Duration::from_secs(1)).await;
         case.send(10).await
@@ -49,7 +49,7 @@ async fn a_consumer_that_reaches_its_broker_late_gets_what_was_sent_since_its_st
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_gets_all_that_a_member_of_its_group_has_pulled_and_not_processed() {
-    // Without the right `GET`, a consumer cannot ask how far its group has pulled.
+    // Without the `GET` permission, a consumer cannot query its group's pull position.
     let refuse_statistics = async |mut header: Value| {
         if header["code"] == GET_CONSUME_STATS {
             header["code"] = UNKNOWN_REQUEST.into();
@@ -79,7 +79,7 @@ async fn a_consumer_gets_all_that_a_member_of_its_group_has_pulled_and_not_proce
 #[tokio::test(flavor = "multi_thread")]
 async fn rmq_takes_nothing_from_a_running_group_while_it_does_not_ack() {
     let case = case("looked-at");
-    // It has started, and asks for no message until the first `receive`.
+    // The consumer has started, but requests no messages until the first `receive`.
     let consumer = case.started(case.consumer(&case.client())).await;
     let (sent, name) = (case.send(5).await, &case.name);
     for options in ["--count 10", "--filter other --idle-timeout 1"] {

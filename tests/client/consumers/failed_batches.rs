@@ -1,4 +1,4 @@
-//! A bad message does not take the others of its batch along.
+//! A bad message does not make the rest of its batch fail.
 
 use std::{
     collections::BTreeSet,
@@ -112,7 +112,7 @@ async fn a_series_of_bad_messages_takes_no_good_one_along() {
         let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[1]));
         only_bad_ones_die(&cluster, &calls, SERIES).await;
     });
-    // Without a limit of attempts, nothing but narrowing frees the good ones. It tries a few messages by chance every 5 s.
+    // Without an attempt limit, only bisection frees the good messages. It tries a few random messages every 5 s.
     for_each_consumer!(
         with_delays(Cluster::with(1, 30)),
         |builder| builder.max_attempts(1_000).retry_delays([SECOND]),
@@ -144,7 +144,7 @@ async fn narrowing_keeps_the_order_of_a_queue() {
 async fn named_failures_need_no_further_calls() {
     let name_bad_ones = |batch: &[usize]| {
         let bad = batch.iter().enumerate().filter(|(_, message)| BAD.contains(message));
-        // The choice also counts inside another error.
+        // The handler's choice also applies when it is wrapped in another error.
         HandlerError::for_messages(bad.map(|(index, _)| (index, FAILURES[1]())))
             .map_err(|error| error.into_boxed().into())
     };
@@ -155,7 +155,7 @@ async fn named_failures_need_no_further_calls() {
         assert!(calls.count() < 25, "{} calls", calls.count());
         assert!((0..4).all(|id| cluster.committed(id) == 250));
     });
-    // The messages after a failed one come again, since they have to follow it.
+    // The messages after a failed one are redelivered, to preserve the order.
     for_each_consumer!(pulling Cluster::with(4, 250), |builder| builder.ordered(), |cluster, _, client, consumer| {
         let calls = run(&cluster, &consumer, name_bad_ones);
         sleep(20 * SECOND).await;
@@ -213,7 +213,7 @@ async fn an_outage_is_no_burst_of_calls() {
         assert!(calls.count() < 2 * 4 * 20, "{} calls", calls.count());
         only_bad_ones_die(&cluster, &calls, &[]).await;
     });
-    // Each message has to be tried alone before it dies, but not at once.
+    // Each message must be tried alone before it is dead-lettered, with pauses in between.
     for_each_consumer!(
         Cluster::with(4, 250),
         |builder| builder.max_attempts(1),

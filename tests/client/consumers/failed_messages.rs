@@ -71,7 +71,7 @@ async fn a_send_back_is_made_only_if_the_broker_shows_that_it_is_safe() {
     let (unknown, safe) = (answer(3, "not supported"), Reply::Body(MS, ONE_RETRY_QUEUE));
     let of_all = Reply::Body(MS, r#"{"subscriptionGroupTable":{"audit":{"retryQueueNums":1}}}"#);
     let mut other = record(0, 0, b"apples", "");
-    // Its time of storage.
+    // Changes the record's store timestamp.
     other[63] += 1;
     // The responses about the record, the group and all groups. Then the number of send-backs and of warnings.
     for (view, one, all, expected) in [
@@ -120,7 +120,7 @@ async fn a_copy_needs_no_other_request() {
 #[tokio::test(start_paused = true)]
 async fn a_body_that_cannot_be_read_is_copied_to_the_dead_letters_as_it_was_stored() {
     let cluster = Cluster::with(1, 1);
-    // It claims to be compressed.
+    // Flags the plain body as compressed.
     cluster.brokers().log[0].sys_flag = 1;
     let client = cluster.host().client().build().unwrap();
     let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(1);
@@ -182,7 +182,7 @@ async fn a_queue_lock_of_another_member_makes_no_retry_a_dead_letter() {
         let consumer = started(cluster.member()).await;
         let retried = group_network::receive(&consumer).await.retry().await;
         assert_eq!(cluster.brokers().dead_letters.len(), 0);
-        // Without a safe send-back, the message is repeated in place.
+        // Without a safe send-back, the message is retried in place.
         assert_eq!(
             retried.err().map(|error| error.certainty()),
             (!shows_records).then_some(Certainty::Refused)

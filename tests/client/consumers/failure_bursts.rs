@@ -1,4 +1,4 @@
-//! Thousands of messages fail at once. Their requests must neither time out behind each other, nor keep the link from the producers.
+//! Thousands of messages fail at once. Their retry requests must neither time out in the queue nor starve the producers on the link.
 
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ async fn thousands_of_copies_on_a_slow_link_cause_no_duplicate_and_no_failed_sen
     assert_each_is_retried_once(&cluster, &client, member(&client).build().unwrap()).await;
 }
 
-/// These requests have no body, so only a slower link shows it.
+/// POP retry requests have no body, so it takes a slower link to congest them.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn thousands_of_pop_retries_on_a_slow_link_cause_no_duplicate_and_no_failed_send() {

@@ -1,4 +1,4 @@
-//! What a consumer says about what limits it. Each cause is planted, and has to be the only one that it names.
+//! How a consumer diagnoses its bottleneck. Each cause is injected, and must be the only one reported.
 
 use std::{
     io,
@@ -38,7 +38,7 @@ const KINDS: [Kind; 3] = [Kind::Group, Kind::Pull, Kind::Pop];
 #[derive(Clone, Copy, Debug)]
 struct Script {
     per_second: u32,
-    /// Whether each second message of queue 0 has the same key.
+    /// Whether every other message of queue 0 has the same key.
     has_hot_key: bool,
     time: Duration,
     fails: bool,
@@ -118,7 +118,7 @@ impl Service {
         self.consumer.status().load
     }
 
-    /// Replaces the planted cause by `cause`.
+    /// Replaces the injected cause with `cause`.
     fn plant(&self, cause: Bottleneck) {
         let next_offset = self.cluster.brokers().queue(&queue(0)).records.len() as i64;
         *lock(&self.script) = match cause {
@@ -143,7 +143,7 @@ impl Service {
         }
     }
 
-    /// Checks that the consumer comes to name `cause`, and then no other one.
+    /// Checks that the consumer eventually reports `cause`, and no other cause afterwards.
     async fn expect(&self, cause: Bottleneck) -> ConsumerLoad {
         sleep(MINUTE).await;
         assert_stays(cause, || self.load()).await;
@@ -201,7 +201,7 @@ async fn check_causes(kind: Kind, order: Order, own: &[Bottleneck]) {
     for &cause in sweep::cases(own.iter().chain(&[Handlers, RateLimit, Pause, Broker])) {
         service.plant(cause);
         let load = service.expect(cause).await;
-        // An ordered POP consumer only asks for its lag once it has named the message that hangs.
+        // An ordered POP consumer measures its lag only after it has reported the hung message.
         assert!(within(30 * SECOND, || service.load().is_falling_behind).await, "{load:?}");
         assert_eq!(warned_causes(&log).last().map(|it| it.trim_matches('"')), Some(cause.as_str()));
         let named = load.message.as_ref().map(|message| message.queue.id());

@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// What can become of a request that Java's consumer does not make.
+/// The faults that can affect a request that Java's consumer does not make.
 pub(super) const OPTIONAL: [Fault; 3] =
     [Fault::Refuse(16, "User:alice has no permission"), Fault::Refuse(3, "not supported"), Fault::Lose];
 
@@ -29,7 +29,7 @@ fn cluster(queues: u32, messages: usize) -> Cluster {
     cluster
 }
 
-/// A host whose account has only the rights to pull and to commit.
+/// A host whose account is permitted only to pull and commit.
 pub(super) fn restricted(cluster: &Cluster, fault: Fault) -> Host {
     let host = cluster.host();
     [OFFSET_AT_TIME, MAX_OFFSET, RUNTIME_INFO, BROKER_CONFIG]
@@ -77,7 +77,7 @@ async fn one_failed_search_does_not_make_later_messages_be_fetched_twice() {
     }
 }
 
-/// A queue whose first messages have expired is not a new one.
+/// A queue whose first messages have expired must not be mistaken for a recreated queue.
 #[tokio::test(start_paused = true)]
 async fn an_old_queue_needs_no_request_beside_its_pulls() {
     let cluster = cluster(1, 9);
@@ -140,7 +140,7 @@ async fn each_queue_notices_a_new_topic_whatever_the_others_have_found() {
     }
 }
 
-/// A queue with 200 messages, of which the group has had 205. An election has cost the last five, and `added` ones have followed.
+/// A queue with 200 messages, from which the group has consumed 205. An election lost the last five, and `added` new messages followed.
 ///
 /// The elected replica has been running since before the first message.
 async fn after_election(added: usize) -> Cluster {
@@ -179,7 +179,7 @@ async fn a_start_past_the_end_of_a_topic_that_was_created_again_gets_all_message
     }
 }
 
-/// The new master has delivered them, but they name the one that has stored their first record.
+/// The new master delivered these messages, but their store host is the broker that stored their first record.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn the_store_host_of_a_delayed_message_or_a_transaction_does_not_prove_it_old() {
@@ -191,7 +191,7 @@ async fn the_store_host_of_a_delayed_message_or_a_transaction_does_not_prove_it_
             let host = if is_restricted { restricted(&cluster, OPTIONAL[0]) } else { cluster.host() };
             let processed = Processed::by(&host, true, Duration::ZERO).await;
             sleep(30 * SECOND).await;
-            // Then neither the broker nor the last message names the present master.
+            // In that case neither the broker nor the last message identifies the current master.
             let first = if is_restricted && delayed == 207 { 0 } else { 200 };
             assert_eq!(processed.offsets(), Vec::from_iter(first..203), "{property} of {delayed}");
         }
@@ -212,7 +212,7 @@ async fn one_failed_request_for_the_time_of_the_boot_repeats_no_queue() {
     }
 }
 
-/// Without the time of the boot, only an election shows where the new messages begin.
+/// Without the broker's boot time, only an election shows where the new messages begin.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn an_offset_past_the_end_skips_nothing_with_the_rights_of_java() {
@@ -293,7 +293,7 @@ async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
     assert!(logged(&log, "truncated"));
 }
 
-/// Without the right `GET`, the start pulls the message before its offset, which takes eight seconds here.
+/// Without the `GET` permission, the start pulls the message before its offset, which takes eight seconds here.
 #[tokio::test(start_paused = true)]
 async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_no_send() {
     for is_restricted in [false, true] {

@@ -1,6 +1,6 @@
-//! One response that is lost or late costs a consumer seconds, and no message.
+//! A single lost or late response delays a consumer by seconds, and loses no message.
 //!
-//! The sweep runs a start, a join, a failed message and a shutdown once for each request that they take.
+//! The sweep runs a start, a join, a failed message and a shutdown, and injects a fault into each of their requests in turn.
 
 use std::{
     collections::BTreeSet,
@@ -196,7 +196,7 @@ impl Run {
     }
 }
 
-/// Applies each fault to each request that `select` returns the index of.
+/// Applies each fault to each request whose index `select` returns.
 fn sweep(kind: Kind, select: fn(&[Command]) -> Vec<usize>) {
     let mut failures = Vec::new();
     let mut runs = 0;

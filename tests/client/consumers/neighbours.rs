@@ -106,7 +106,7 @@ async fn taking(time: Duration) -> Result<(), HandlerError> {
     Ok(())
 }
 
-/// Ends as a program does that keeps the future of its run and no longer polls it.
+/// Shuts down like a program that keeps its `run` future but no longer polls it.
 async fn abandon_and_shut_down(client: &Client, run: impl Future, after: Duration) -> ShutdownReport {
     let mut run = pin!(run);
     assert!(timeout(after, &mut run).await.is_err());
@@ -228,7 +228,7 @@ async fn a_stuck_key_holds_up_no_other_key_and_its_messages_follow_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn the_attempts_of_a_stuck_key_do_not_count_as_progress() {
-    // With some of these limits, the queue has room for a pull just while the failing message is out of the buffer.
+    // With some of these limits, the queue has capacity for a pull only while the failing message is out of the buffer.
     for (limit, delay) in
         sweep::cases((8..=24).flat_map(|limit| [300, 1_000, 3_000].map(|delay| (limit, delay * MS))))
     {

@@ -1,4 +1,4 @@
-//! The lines that operators read about everyday events: what they say, and that there are not more.
+//! The log lines for routine events: their content, and that nothing else is logged.
 
 use std::{collections::VecDeque, io};
 

@@ -1,4 +1,4 @@
-//! Behind Apache's proxy, a pull is repeated if its response was dropped, and only then.
+//! Behind Apache's proxy, a pull is resent if and only if its response was dropped.
 
 use rocketmq_client::{MessageFilter, MessageQueue};
 use rocketmq_transport::test_support::LogSink;
@@ -31,7 +31,7 @@ async fn long_messages_cause_no_pulls_of_quiet_queues_at_a_proxy_that_drops_noth
         cluster.brokers().send(&queue(0), "").body = body_of(70_000);
         sleep(SECOND).await;
     }
-    // One for each queue in the poll time, and up to two for each message.
+    // Expect one pull per queue and poll time, and up to two per message.
     let pulls = host.seen(PULL).len();
     assert!(pulls <= 129 + 2 * 15, "{pulls}");
 }

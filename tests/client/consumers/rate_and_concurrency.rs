@@ -160,7 +160,7 @@ async fn the_concurrency_of_a_run_rises_at_once_and_falls_as_its_handlers_end() 
     async fn test(cluster: &Cluster, consumer: impl MessageConsumer) {
         let calls = Calls::of(&consumer, 4, 5 * SECOND);
         assert_eq!(calls.during(SECOND).await.len(), 2);
-        // The run has room, and waits for a message.
+        // The run has a free handler, and is waiting for a message.
         consumer.set_concurrency(count(2));
         cluster.fill(&queue(0), 20);
         assert_eq!(calls.during(SECOND).await.len(), 0, "{consumer:?}");

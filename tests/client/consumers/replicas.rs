@@ -26,7 +26,7 @@ fn with_replica(messages: usize) -> Cluster {
     cluster
 }
 
-/// Reads a backlog at a distance of 10 ms, and returns how long that takes.
+/// Reads a backlog from a broker 10 ms away, and returns how long that takes.
 async fn read_backlog(cluster: &Cluster, is_member: bool) -> Duration {
     let processed = Processed::by(&cluster.distant_host(), is_member, Duration::ZERO).await;
     let began = Instant::now();
@@ -102,7 +102,7 @@ async fn copies_that_are_refused_get_one_warning() {
     assert_eq!(warnings(&log, "offsets are not copied to a replica"), 1);
 }
 
-/// The copy is the end of the replica, which the consumer has never committed at the master.
+/// The copied offset is the replica's end offset, which the consumer never committed at the master.
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_an_elected_replica_names_is_no_reset() {
     let (log, cluster) = (LogSink::install(), with_replica(20));

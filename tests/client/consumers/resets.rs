@@ -1,4 +1,4 @@
-//! Which stored offsets a consumer takes for a reset, and which only get a warning.
+//! Which stored offsets a consumer treats as a reset, and which only cause a warning.
 
 use std::{
     sync::{Arc, Mutex},
@@ -31,7 +31,7 @@ impl Processed {
         Self::at(QueuePosition::Earliest, host, is_member, work).await
     }
 
-    /// The same, with the `start` of a new group.
+    /// Like `by`, with the `start` position of a new group.
     async fn at(start: QueuePosition, host: &Host, is_member: bool, work: Duration) -> Self {
         if is_member {
             return Self::of::<GroupConsumer>(started(host.member().start(start)).await, work);
@@ -75,7 +75,7 @@ fn cluster(messages: usize) -> Cluster {
     cluster
 }
 
-/// The broker keeps the last commit from before the outage, and the consumer tries more than a thousand others meanwhile.
+/// The broker keeps the last commit from before the outage, during which the consumer attempts over a thousand more commits.
 #[tokio::test(start_paused = true)]
 async fn a_restart_of_the_broker_is_no_reset_however_long_it_takes() {
     for (is_member, work, outage) in sweep::cases([(true, 100, 84), (false, 100, 84), (false, 1_500, 1_400)])
@@ -136,7 +136,7 @@ async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
     }
 }
 
-/// The broker tells the reset to the pull whose connection has ended, or forgets it in a restart. It only shows in the stored offset.
+/// The broker reports the reset to a pull whose connection has closed, or forgets it in a restart. Only the stored offset reveals the reset.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn a_reset_that_no_pull_of_a_running_consumer_is_told_gets_a_warning() {
@@ -178,7 +178,7 @@ async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
     }
 }
 
-/// It can be a reset that the pull of a previous owner has used up, a late commit, or the start that another consumer has stored.
+/// Such an offset can come from a reset that a previous owner's pull consumed, a late commit, or another consumer's start position.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn a_stored_offset_below_the_start_is_followed_for_one_hold_time() {
@@ -254,7 +254,7 @@ async fn with_one_ack() -> (Cluster, Host, PullConsumer) {
     (cluster, host, consumer)
 }
 
-/// A pull consumer with an offset to commit, at a broker with a reset to offset 5 that no pull has been told of.
+/// A pull consumer with an uncommitted offset, at a broker with a reset to offset 5 that no pull has reported.
 async fn with_unnoticed_reset() -> (Cluster, PullConsumer) {
     let (cluster, _, consumer) = with_one_ack().await;
     // For 35 s after its start, a consumer reads the stored offset before each commit, and would find the reset there.
@@ -264,7 +264,7 @@ async fn with_unnoticed_reset() -> (Cluster, PullConsumer) {
     (cluster, consumer)
 }
 
-/// A shutdown repeats the last commit, although its offset has not changed.
+/// A shutdown resends the last commit, even though the offset has not changed.
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_keeps_a_reset_that_only_shows_in_the_stored_offset() {
     let (cluster, _host, consumer) = with_one_ack().await;

@@ -1,4 +1,4 @@
-//! The runtime of a consumer's tasks ends: at the end of a program, or while other tests still use a shared client.
+//! A consumer's runtime shuts down: at program exit, or while other tests still use a shared client.
 
 use std::{fmt::Debug, mem, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::support::{
     values::{HOUR, MINUTE},
 };
 
-/// Its threads log where the calling one does.
+/// A runtime whose threads log to the caller's subscriber.
 fn runtime() -> Runtime {
     let log = dispatcher::get_default(Dispatch::clone);
     let mut builder = Builder::new_multi_thread();
@@ -36,7 +36,7 @@ async fn send(client: &Client, count: usize) {
     }
 }
 
-/// One consumer of each kind, in groups of their own. Those that commit do so only at their end.
+/// One consumer of each kind, each in its own group. Offsets are committed only at shutdown.
 fn consumers(client: &Client, name: impl Debug) -> [AnyConsumer; 3] {
     let member = client.group_consumer(format!("member-{name:?}")).subscribe("orders", MessageFilter::All);
     let pull = client.pull_consumer(format!("pull-{name:?}"), "orders");

@@ -1,4 +1,4 @@
-//! Both consumers during failures that pass: what they log and report, and when they are ready.
+//! Consumers during transient failures: what they log and report, and when they are ready.
 
 use std::{io, num::NonZeroUsize, time::Duration};
 

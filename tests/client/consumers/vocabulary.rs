@@ -1,4 +1,4 @@
-//! What all three consumers do alike, through the traits that they share.
+//! Behaviour shared by all three consumers, tested through their common traits.
 
 use std::{
     future::{pending, poll_fn, ready},
@@ -45,7 +45,7 @@ pub(crate) trait Kind: MessageConsumer {
     /// A consumer of `orders` that begins at the first message.
     fn of(client: &Client, settings: Settings) -> Self;
 
-    /// The same with a client of its own.
+    /// Like `of`, with a new client.
     fn at(cluster: &Cluster, settings: Settings) -> Self {
         Self::of(&cluster.host().client().build().expect("valid settings"), settings)
     }
@@ -80,7 +80,7 @@ kind!(GroupConsumer, |client| member(client).start(QueuePosition::Earliest));
 kind!(PullConsumer, |client| client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest));
 kind!(PopConsumer, |client| client.pop_consumer(GROUP, "orders").start(StartPosition::Earliest));
 
-/// Makes a test in paused time of each generic function, for each of the named consumers.
+/// Generates a paused-time test from each generic function, for each of the named consumers.
 macro_rules! test_for {
     ($kinds:tt: $($test:ident),+ $(,)?) => {
         $($crate::consumers::vocabulary::test_for!(@module $test $kinds);)+

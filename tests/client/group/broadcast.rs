@@ -202,7 +202,7 @@ async fn a_link_to_a_missing_file_is_not_replaced_by_a_new_start() {
     assert!(setup.folder.path().join("link").is_symlink());
 }
 
-// Permissions do not stop root, so other things are in the way of these writes.
+// File permissions do not stop root, so these writes are made to fail in other ways.
 #[tokio::test]
 async fn a_place_that_cannot_be_written_is_an_error_that_names_the_step() {
     let setup = Setup::new().await;

@@ -1,4 +1,4 @@
-//! What a member of a group reads ahead, and the ways to receive it.
+//! A group member's prefetching, and the ways to receive buffered messages.
 
 use allocation_counter::measure;
 use futures_util::{FutureExt, StreamExt};

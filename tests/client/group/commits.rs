@@ -49,7 +49,7 @@ async fn an_idle_broadcasting_member_does_not_write_its_file_again() {
     let consumer = started(cluster.member().start(QueuePosition::Earliest).broadcast(&file)).await;
     receive(&consumer).await.ack();
     sleep(2 * SECOND).await;
-    // Any further write would bring it back.
+    // Any further write would recreate the file.
     fs::remove_file(&file).unwrap();
     sleep(70 * SECOND).await;
     assert!(!file.exists());

@@ -127,7 +127,7 @@ async fn a_cancelled_retry_or_run_loses_no_message() {
 async fn unreadable_and_deleted_messages_are_reported_and_block_nothing() {
     for order in Order::ALL {
         let (cluster, reported) = (Cluster::with(1, 5), Arc::new(Mutex::new(Vec::new())));
-        // It claims to be compressed.
+        // Flags the plain body as compressed.
         cluster.brokers().log[3].sys_flag = 1;
         cluster.brokers().queue(&queue(0)).committed = Some(0);
         cluster.brokers().queue(&queue(0)).first = 2;

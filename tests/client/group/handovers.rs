@@ -33,7 +33,7 @@ async fn work_for(consumer: &GroupConsumer, work: Duration) -> Processed {
     processed
 }
 
-/// Lists another member for `time`. The first half of the queues is its share.
+/// Adds another member to the list for `time`. That member is assigned the first half of the queues.
 async fn visit(cluster: &Cluster, time: Duration) {
     cluster.brokers().other_members.push("0@visitor".into());
     cluster.brokers().notify("a");

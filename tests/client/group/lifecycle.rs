@@ -1,4 +1,4 @@
-//! Building and ending a member of a group.
+//! Building and shutting down a group member.
 
 use std::{
     future::{pending, poll_fn},

@@ -45,7 +45,7 @@ table! {
     request_mode: ASSIGNMENT,
 }
 
-/// A member whose requests with `code` meet `fault` takes queues from healthy members, and gives queues to them.
+/// A member whose `code` requests suffer `fault` takes queues over from healthy members, and hands queues over to them.
 async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     let log = LogSink::install();
     let cluster = Cluster::with(2, 0);
@@ -67,7 +67,7 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     assert_eq!(cluster.brokers().violations, [""; 0]);
 
     assert!(!host.seen(code).is_empty());
-    // The first is the test's own doing. The second comes from a healthy member that waits for an unlock.
+    // The test causes the first warning itself. The second comes from a healthy member that waits for an unlock.
     let expected = ["the handler has failed", "another member has not released a queue"];
     let mut warnings = log.lines();
     warnings

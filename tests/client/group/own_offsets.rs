@@ -23,7 +23,7 @@ fn starting_at(builder: GroupConsumerBuilder, position: Option<QueuePosition>) -
     builder.choose_start(move |_| ready(Ok::<_, HandlerError>(position)))
 }
 
-/// One queue with 100 messages, in which the broker has the group at 50.
+/// One queue with 100 messages, and a committed offset of 50.
 fn half_read() -> Cluster {
     let cluster = Cluster::with(1, 100);
     cluster.brokers().queue(&queue(0)).committed = Some(50);

@@ -13,7 +13,7 @@ use crate::{
     support::group_network::{Cluster, started},
 };
 
-/// An idle member releases its queues as soon as it sees the first step of the close. No hook runs between the steps, so this takes rounds.
+/// An idle member releases its queues as soon as it sees the first step of the close. No hook runs between the steps, so hitting the race takes many rounds.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn queues_that_are_released_while_another_thread_closes_the_member_count_as_committed() {
@@ -24,7 +24,7 @@ async fn queues_that_are_released_while_another_thread_closes_the_member_count_a
         let consumer = started(cluster.member().start(QueuePosition::Earliest)).await;
         sleep(6 * SECOND).await;
         let (queues, closed) = (consumer.assignment().len(), consumer.clone());
-        // The time stands still meanwhile.
+        // The paused clock does not advance during a blocking task.
         spawn_blocking(move || close_while_watched(&closed)).await.unwrap();
         let report = consumer.shutdown(10 * SECOND).await;
         if (report.committed, report.uncommitted) != (queues, 0) {

@@ -1,4 +1,4 @@
-//! Acks: which of them share a request, and what their callers learn from its end.
+//! Acks: which are batched into one request, and which results their callers get.
 
 use std::{
     sync::{
@@ -62,7 +62,7 @@ async fn received_with(
 }
 
 impl Received {
-    /// Acks the message at `offset` in a task. Its output has the time that the ack took.
+    /// Acks the message at `offset` in a task, which also returns how long the ack took.
     fn ack(&self, offset: usize) -> JoinHandle<(Result<(), SettleError>, Duration)> {
         let delivery = Arc::clone(&self.deliveries[offset]);
         tokio::spawn(async move {
@@ -91,7 +91,7 @@ async fn acks_that_are_ready_together_share_a_request_and_one_alone_is_sent_at_o
 
     let together: Vec<_> = (1..4).map(|offset| received.ack(offset)).collect();
     sleep(MS).await;
-    // These wait for the response to the others.
+    // These acks wait for the response to the earlier acks.
     let later: Vec<_> = (4..10).map(|offset| received.ack(offset)).collect();
     assert_acked(together).await;
     assert_eq!(received.requests(), (1, 1));
@@ -162,7 +162,7 @@ async fn an_ack_that_fails_at_the_broker_fails_no_other() {
     for ack in acks {
         certainties.push(ack.await.unwrap().0.map_err(|error| error.certainty()));
     }
-    // The broker may have accepted it before something went wrong.
+    // The broker may have accepted the ack before the error.
     assert_eq!(certainties, [Ok(()), Err(Certainty::Unknown), Ok(())]);
 }
 
@@ -193,7 +193,7 @@ async fn an_ack_without_a_response_ends_at_its_own_deadline() {
         for ack in acks {
             let (result, elapsed) = ack.await.unwrap();
             assert_eq!(result.unwrap_err().certainty(), Certainty::Unknown);
-            // Acks that share a request end with the first of them.
+            // Acks that share a request time out at the earliest of their deadlines.
             assert!((timeout - 2 * MS..=timeout).contains(&elapsed), "{elapsed:?}");
         }
     }
@@ -239,7 +239,7 @@ async fn an_ack_that_the_broker_rejects_is_refused_with_its_code_and_remark_and_
                 let text = error.to_string();
                 assert!(text.contains(&code.to_string()) && text.contains(remark), "{text}");
             }
-            // The broker may have refused the request with all of them because of one.
+            // A single ack may have made the broker refuse the whole batch.
             assert_eq!(received.requests(), (together as usize, usize::from(together > 1)));
         }
     }
@@ -254,7 +254,7 @@ fn acks_continue_in_another_runtime_and_keep_their_deadline_while_the_first_one_
             let received = received(5, reply).await;
             received.ack(0);
             sleep(MS).await;
-            // This one waits when the runtime stops.
+            // This ack is still queued when the runtime stops.
             received.ack(1);
             yield_now().await;
             received
@@ -262,7 +262,7 @@ fn acks_continue_in_another_runtime_and_keep_their_deadline_while_the_first_one_
         let first = (!ends).then_some(first);
         runtime().block_on(async {
             sleep(60 * SECOND).await;
-            // The transport replaces a runtime in which it has started a task in vain.
+            // The transport switches runtimes once a task that it spawned has failed to run.
             for offset in 2..if ends { 2 } else { 4 } {
                 let (result, elapsed) = received.ack(offset).await.unwrap();
                 assert_eq!((result.unwrap_err().certainty(), elapsed), (Certainty::NotSent, 3 * SECOND));

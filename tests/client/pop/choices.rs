@@ -43,7 +43,7 @@ fn assert_retry(cluster: &Cluster, delay_ms: &str) {
     assert_eq!(cluster.broker.seen(CHANGE_TIME)[0].field("invisibleTime").as_deref(), Some(delay_ms));
 }
 
-/// This broker does not show the settings of the group, so it gets a copy.
+/// This broker does not report the group's settings, so it is sent a copy.
 fn assert_dead_letter(cluster: &Cluster) {
     assert_eq!([SEND, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [1, 1, 0]);
 }

@@ -1,4 +1,4 @@
-//! The functions that process messages: their failures in the log, their counts, and their end with the client.
+//! Handlers: how their failures are logged and counted, and how they stop when the client shuts down.
 
 use std::{error::Error, fmt, future::ready, io, num::NonZeroUsize, time::Duration};
 

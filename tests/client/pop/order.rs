@@ -84,7 +84,7 @@ async fn messages_of_one_queue_are_processed_one_after_the_other_and_those_of_ot
         move |message: ReceivedMessage| {
             let (consumer, processed, meeting) = (consumer.clone(), processed.clone(), meeting.clone());
             async move {
-                // It takes one message of each queue to continue.
+                // The handlers continue only once a message from every queue has arrived.
                 meeting.wait().await;
                 let mut processed = lock(&processed);
                 processed.entry(message.queue().id()).or_default().push(message.queue_offset());
@@ -171,7 +171,7 @@ async fn a_request_for_ordered_messages_without_its_response_is_repeated_with_it
 
 #[tokio::test(start_paused = true)]
 async fn the_next_message_of_a_queue_is_requested_when_the_previous_one_is_settled_or_expired() {
-    // During the delay of a retry, the queue is asked every 3 s for the sake of a reset. The broker blocks it.
+    // During a retry delay, the queue is polled every 3 s so that a reset can apply. The broker keeps the queue blocked.
     let cluster = Cluster::new(first_queue(|request| {
         let offset = [0, 1, 8, 9].iter().position(|number| *number == request)?;
         Some(Reply::Popped(Duration::ZERO, Popped::singles(offset as i64, 1)))

@@ -1,4 +1,4 @@
-//! An ordered consumer that gets many messages of a queue in one response, at the model of the brokers.
+//! An ordered consumer that gets many messages of a queue in one response, with the model brokers.
 
 use std::{
     sync::{Arc, Mutex},
@@ -18,7 +18,7 @@ use crate::support::{
 /// The offset and the attempt of each call.
 type Calls = Arc<Mutex<Vec<(i64, u32)>>>;
 
-/// Runs a handler that takes the time which `work` returns for an offset and an attempt, and fails without one.
+/// Runs a handler that takes as long as `work` returns for the offset and attempt, and fails on `None`.
 fn consume(host: &Host, work: fn(i64, u32) -> Option<Duration>) -> (PopConsumer, Calls) {
     let client = host.client().build().expect("valid settings");
     let builder = client.pop_consumer(GROUP, "orders").ordered().retry_delays([SECOND]).max_attempts(3);

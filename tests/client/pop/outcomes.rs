@@ -1,4 +1,4 @@
-//! What becomes of the messages of a consumer, with the embedded broker.
+//! The outcomes of a POP consumer's messages, with the embedded broker.
 
 use std::{convert::identity, time::Duration};
 

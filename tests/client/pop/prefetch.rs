@@ -1,4 +1,4 @@
-//! A POP consumer whose broker is 10 ms away: its requests in flight, its prefetch, and the acks that nobody awaits.
+//! A POP consumer whose broker is 10 ms away: pipelining, prefetching and background acks.
 
 use std::{
     num::NonZeroUsize,

@@ -1,4 +1,4 @@
-//! Functions that process messages: slow ones, and one that panics.
+//! Slow and panicking handlers.
 
 use std::{io, num::NonZeroUsize, sync::Arc, time::Duration};
 

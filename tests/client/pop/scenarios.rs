@@ -1,4 +1,4 @@
-//! What a consumer does at the embedded broker and at the real one alike. Both suites include this file.
+//! Scenarios that run against both the embedded broker and the real broker. Both test suites include this file.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +26,7 @@ pub(crate) struct Topic<'a> {
 type CreateTopic<'a> = Box<dyn Fn(&str, u32) + 'a>;
 
 impl<'a> Topic<'a> {
-    /// Creates it with one queue.
+    /// Creates the topic with one queue.
     pub(crate) fn new(name: &'a str, namesrv: String, broker: Peer, create: CreateTopic<'a>) -> Self {
         create(name, 1);
         create(&format!("%DLQ%{name}"), 1);
@@ -139,14 +139,14 @@ pub(crate) async fn shutdown_with_a_buffer(topic: Topic<'_>) {
     topic.assert_dead_letters(0).await;
 }
 
-/// Brokers count every ordered delivery, as those before 5.5 count all deliveries.
+/// Brokers count every ordered delivery as an attempt. Versions before 5.5 do so for all deliveries.
 pub(crate) async fn ordered_shutdown_with_a_buffer(topic: Topic<'_>) {
     topic.send(0, 0..3).await;
     let client = topic.client();
     let consumer = || build(topic.consumer(&client).ordered().max_attempts(1));
     let first = consumer();
     ack_all(&first, [0]).await;
-    // It requests the next message.
+    // Lets the consumer request the next message.
     sleep(SECOND / 2).await;
     first.shutdown(PATIENCE).await;
     ack_all(&consumer(), 1..3).await;

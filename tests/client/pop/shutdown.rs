@@ -1,4 +1,4 @@
-//! The end of a consumer: what becomes of its messages, and when.
+//! A POP consumer's shutdown: what happens to its messages, and when.
 
 use std::{
     io,
@@ -89,9 +89,9 @@ async fn messages_of_a_dropped_run_are_counted_as_stopped() {
 #[derive(Clone, Debug)]
 struct Schedule {
     concurrency: usize,
-    /// For each message how long it is processed, in milliseconds. Repeated.
+    /// The processing time of each message, in milliseconds. The list is cycled.
     work: Vec<u64>,
-    /// How long the broker takes for each response, or that it gives none.
+    /// The broker's delay for each response, or `None` if it never responds.
     ack_delay: Option<u64>,
     shutdown_after: u64,
     bound: u64,
