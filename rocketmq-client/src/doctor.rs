@@ -1,7 +1,8 @@
-//! The checks of `rmq doctor`. They are in the library because they use its requests, and are no part of its stable API.
+//! The checks behind `rmq doctor`. Not part of the stable API: they are in the library because they use its
+//! private requests.
 //!
-//! No request here may change a broker. Heartbeats, pulls, POP and the request for the settings of one group create the group, and a send
-//! creates its topic, so none of them is used.
+//! No check may change a broker. Heartbeats, pulls, POP and reading a single group's settings all create the
+//! group, and a send creates its topic, so none of these is used.
 
 mod access;
 mod broker;
@@ -22,7 +23,8 @@ pub use self::{
 };
 use crate::{client::ClientBuilder, error::build::BuildError, message::validate, observe::command::fill_all};
 
-/// Goes the way of a request of `client`, and returns the checks in that order. A server gets no further checks once it cannot be used.
+/// Checks each step that a request from `client` would take, and returns the results in that order. Once a
+/// server proves unusable, its remaining checks are omitted.
 ///
 /// # Errors
 ///
@@ -35,7 +37,7 @@ pub async fn diagnose(client: ClientBuilder, options: DoctorOptions) -> Result<V
     diagnose_with_producers(client, options, None).await
 }
 
-/// The same, and checks that `producer_group` is registered at each master.
+/// Like [`diagnose`], but also checks that `producer_group` is registered with each master.
 ///
 /// # Errors
 ///

@@ -1,13 +1,13 @@
-//! An Apache RocketMQ client whose every failure says where it stopped, where the time went, and whether the broker may
-//! have the message.
+//! An async Apache RocketMQ client. When a request fails, its error tells you which stage it reached, where
+//! the time went, and whether the broker may have stored the message.
 //!
-//! A [`Client`] holds the connections to one cluster, and makes producers and consumers:
+//! A [`Client`] holds the connections to one cluster, and creates producers and consumers:
 //!
 //! ```no_run
 //! use std::{error::Error, num::NonZeroUsize};
 //! use rocketmq_client::{Client, HandlerError, Message, MessageFilter, ReceivedMessage};
 //!
-//! /// `Ok` acks the message. After an error it is delivered again, and in the end becomes a dead letter.
+//! /// `Ok` acks the message. After an error it is redelivered, and eventually dead-lettered.
 //! async fn bill(order: ReceivedMessage) -> Result<(), HandlerError> {
 //!     println!("{}", str::from_utf8(order.body())?);
 //!     Ok(())
@@ -26,7 +26,7 @@
 //! }
 //! ```
 //!
-//! # What a service needs
+//! # Where to start
 //!
 //! | to | use |
 //! |---|---|
@@ -36,35 +36,43 @@
 //! | receive | [`GroupConsumer`], [`MessageFilter`], [`QueuePosition`] |
 //! | write a handler | [`ReceivedMessage`], [`HandlerError`] |
 //! | answer a health check | [`ConsumerStatus`] |
-//! | test without a cluster | `testing::EmbeddedBroker`, with the feature `embedded-broker` |
+//! | test without a cluster | `testing::EmbeddedBroker`, with the `embedded-broker` feature |
 //!
-//! The guide, in the repository's folder `docs`, has a page for each task. Tools also use [`Offsets`] and [`Admin`].
-//! The items of all modules can also be imported from the root of the crate.
+//! The guide in the repository's `docs` folder covers each of these tasks. For operational tools, see
+//! [`Offsets`] and [`Admin`]. The items of all modules are also re-exported at the crate root.
 //!
 //! # Features
 //!
-//! | feature | adds | default |
-//! |---|---|---|
-//! | `tls` | connections over TLS | yes |
-//! | `socks5` | connections through SOCKS5 proxies: [`transport`]`::Socks5Connector` | no |
-//! | `zstd` | sending bodies that are compressed with Zstandard: [`CompressionFormat`]`::Zstd` | no |
-//! | `http-discovery` | the name servers from an HTTP server: [`ClientBuilder::namesrv_url`] | no |
-//! | `metrics` | metrics of producers, consumers and requests, through the facade `metrics` | no |
-//! | `opentelemetry` | traces that continue from a send to its handler: [`ClientBuilder`]`::opentelemetry` | no |
-//! | `serde` | settings from configuration files: [`config`] | no |
-//! | `embedded-broker` | a name server and a broker in memory, for demos and for tests of applications | no |
-//! | `cli` | the command line `rmq`; includes all other features but `metrics` and `opentelemetry` | no |
+//! Only `tls` is enabled by default.
+//!
+//! - `tls`: connects over TLS.
+//! - `socks5`: connects through SOCKS5 proxies, with [`transport`]`::Socks5Connector`.
+//! - `zstd`: compresses outgoing bodies with [`CompressionFormat`]`::Zstd`. Receiving them needs no feature.
+//! - `http-discovery`: fetches the name server list over HTTP, with [`ClientBuilder::namesrv_url`].
+//! - `metrics`: reports producer, consumer and request metrics through the `metrics` facade.
+//! - `opentelemetry`: propagates trace context from a send to its handler, with
+//!   [`ClientBuilder`]`::opentelemetry`.
+//! - `serde`: deserializes settings from configuration files. See [`config`].
+//! - `embedded-broker`: provides an in-memory name server and broker, for demos and application tests.
+//! - `cli`: builds the `rmq` command. Enables all other features except `metrics` and `opentelemetry`.
 //!
 //! # Logs
 //!
-//! Each failed send writes one `warn` line with the target `rocketmq::request`. Of many similar failures at the same
-//! peer, the first three get a line each. The others share one line, with their count and the last of them as a sample:
-//! after a second, and then less and less often, up to every 32 s, while failures go on. Bodies, properties, keys and secrets are never part of logs, errors and `Debug` texts.
+//! Failed sends are logged at `warn` level with the `rocketmq::request` target. The log is rate-limited, so
+//! not every failure gets its own line. The first three similar failures at a peer are logged individually.
+//! Further ones are aggregated into a line that gives their count, with the most recent as a sample. That
+//! line is written after one second, and then at intervals that double up to 32 s while the failures
+//! continue.
+//!
+//! Message bodies, properties, keys and secrets never appear in logs, errors or `Debug` output.
 
 #![warn(clippy::disallowed_methods)]
 
 mod address;
 pub mod admin;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli_bridge;
 mod client;
 pub mod cluster;
 mod compatibility;
@@ -78,6 +86,12 @@ pub mod doctor;
 #[cfg(feature = "embedded-broker")]
 mod embedded;
 pub mod error;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod explain;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod fuzz_bridge;
 pub mod message;
 mod observe;
 pub mod offsets;
@@ -85,10 +99,13 @@ pub mod producer;
 mod protocol;
 mod runtime;
 
-/// A name server and brokers in memory, for tests of an application (feature `embedded-broker`).
+/// An in-memory name server and brokers, for testing applications.
 ///
-/// [`EmbeddedBroker`] speaks the protocol of the real servers on loopback ports. Each of its servers can be stopped, frozen or given
-/// faults. A handler alone needs no broker: [`ReceivedMessage::builder`] makes its argument.
+/// [`EmbeddedBroker`] speaks the real protocol on loopback ports. You can stop or freeze each of its servers,
+/// or inject faults. To test only a handler, you need no broker: create its argument with
+/// [`ReceivedMessage::builder`].
+///
+/// Requires the `embedded-broker` feature.
 #[cfg(feature = "embedded-broker")]
 pub mod testing {
     pub use crate::embedded::{

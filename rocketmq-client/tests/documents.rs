@@ -2,15 +2,9 @@
 
 #![cfg(feature = "cli")]
 
-#[expect(dead_code, unreachable_pub, reason = "only the private table of features is needed")]
-#[path = "../src/compatibility.rs"]
-mod compatibility;
-
 use std::{fs, path::Path, process::Command};
 
-use rocketmq_client::Bottleneck;
-
-use self::compatibility::Feature;
+use rocketmq_client::{Bottleneck, cli_bridge::broker_features};
 
 /// The arguments of each `rmq …` between backquotes or after `cargo run … --bin rmq --`, without a comment at the end.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -47,7 +41,7 @@ fn the_page_of_versions_lists_each_feature_with_its_release() {
     let table = page.lines().skip_while(|line| !line.starts_with("| feature | since |")).skip(2);
     let rows = table.take_while(|line| line.starts_with('|'));
     let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));
-    let known = Feature::ALL.iter().map(|feature| format!("| {} | {}", feature.name, feature.since));
+    let known = broker_features().map(|(name, since)| format!("| {name} | {since}"));
     assert_eq!(Vec::from_iter(listed), Vec::from_iter(known));
 }
 

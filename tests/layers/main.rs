@@ -38,19 +38,10 @@ fn add_folder(sources: &mut Sources, module: &str, folder: &Path) -> io::Result<
         if path.is_dir() {
             add_folder(sources, &module, &path)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = fs::read_to_string(&path)?;
-            for (file, name) in included_modules(&text) {
-                sources.insert(format!("{module}::{name}"), fs::read_to_string(folder.join(file))?);
-            }
-            sources.insert(module, text);
+            sources.insert(module, fs::read_to_string(&path)?);
         }
     }
     Ok(())
-}
-
-/// The file and the name of each module that `text` declares with a `path`.
-fn included_modules(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.split("\n#[path = \"").skip(1).filter_map(|rest| rest.split(';').next()?.split_once("\"]\nmod "))
 }
 
 const ALLOWED: &[(&str, &str)] = &[

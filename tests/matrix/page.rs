@@ -6,12 +6,13 @@ use std::{
     path::Path,
 };
 
-use rocketmq_client::{RequestError, ResolveErrorKind, RouteErrorKind, SendErrorKind};
+use rocketmq_client::{
+    RequestError, ResolveErrorKind, RouteErrorKind, SendErrorKind,
+    explain::{CAUSES, CODES, Cause, CodeText, Sign},
+};
 use rocketmq_transport::{Stage, TransportErrorKind};
 
 use crate::{
-    causes::{CAUSES, Cause, Sign},
-    codes::{CODES, CodeText},
     examples::{self, EXAMPLES, Example},
     responses::{RESPONSES, ResponseRow},
     row::{Expect, Fault, Row},

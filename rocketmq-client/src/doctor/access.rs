@@ -1,4 +1,4 @@
-//! Credentials, and what access control allows them.
+//! Checks credentials and permissions.
 
 use rocketmq_transport::{Code, Peer};
 
@@ -45,7 +45,8 @@ pub(super) fn is_forbidden(error: &OperationError) -> bool {
     refusal(error).is_some_and(|remark| remark.contains(" permission "))
 }
 
-/// Checks the rights with requests that need them and have no effect. With a group the user must be able to read, and otherwise to send.
+/// Checks permissions with requests that require them but have no effect. With a group, the user must be
+/// allowed to read; otherwise, to send.
 pub(super) async fn check(
     probe: &Probe,
     list: &mut Checklist,
@@ -71,7 +72,8 @@ pub(super) async fn check(
         };
         record(list, "read the topic", probe.call(peer, &query).await.err());
     } else if version.release().is_some() && !version.lacks(Feature::RECALL) {
-        // A recall needs the right to send. This one is then refused, because its handle is none (`RecallMessageProcessor`).
+        // A recall requires the send permission. After that check, the broker rejects it for its invalid
+        // handle (`RecallMessageProcessor`).
         let recall = RecallMessage { group: NAME.into(), topic, handle: NAME.into(), broker: broker.into() };
         record(list, "send to the topic", probe.call(peer, &recall).await.err());
     } else {
@@ -83,7 +85,8 @@ pub(super) async fn check(
     }
 }
 
-/// Checks the right that a POP consumer needs for the retries in a topic of this `kind`. Its lack is a finding only if POP is needed.
+/// Checks the permission that a POP consumer needs for this `kind` of retry topic. A missing permission is a
+/// finding only with `--pop`.
 pub(super) async fn check_pop_retries(
     probe: &Probe,
     list: &mut Checklist,
@@ -126,7 +129,7 @@ fn record(list: &mut Checklist, action: &str, error: Option<OperationError>) {
         Some(error @ OperationError::Answer { code: Code::SYSTEM_ERROR | Code::SYSTEM_BUSY, .. }) => {
             list.skipped("access", format_args!("it is unknown whether the user may {action}: {error}"));
         }
-        // Other statuses are those of the operation, which follows access control.
+        // Any other status comes from the operation itself, so access control let the request through.
         None | Some(OperationError::Answer { .. }) => {
             list.ok("access", format_args!("the user may {action}"))
         }

@@ -1,4 +1,4 @@
-//! Each address that a broker announces.
+//! Checks each address that a broker announces.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -96,8 +96,8 @@ async fn run(
     Some(())
 }
 
-/// The response to a first request, which shows that the server works and accepts the credentials. At a
-/// broker it contains the statistics, unless it comes with the error that they have timed out.
+/// Sends a first request, to show that the server works and accepts the credentials. A broker's response
+/// contains its statistics, unless they timed out, in which case that error is returned alongside.
 async fn greet(
     probe: &Probe,
     peer: &Peer,
@@ -105,7 +105,7 @@ async fn greet(
 ) -> Result<(Command, Option<OperationError>), OperationError> {
     let (topic, broker) = (probe.topic().unwrap_or_default().into(), server.broker.as_str().into());
     let offset = MaxOffset { topic, queue_id: 0, timestamp: None, boundary: None, broker };
-    // A proxy forwards the first to the broker. The second needs no right.
+    // A proxy forwards the offset request to the broker. Reading a broker's statistics needs no permission.
     let request =
         if server.is_proxy { offset.request(Bytes::new()) } else { GetRuntimeInfo.request(Bytes::new()) };
     match ask(probe, peer, server, request).await {
@@ -170,7 +170,7 @@ fn check_version(list: &mut Checklist, version: ServerVersion) {
     }
 }
 
-/// Returns the settings, or none if the server does not tell.
+/// Checks and returns the broker's settings, which are empty if the server does not report them.
 async fn check_settings(
     probe: &Probe,
     list: &mut Checklist,

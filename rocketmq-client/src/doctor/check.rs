@@ -24,11 +24,11 @@ pub struct Check {
 /// Whether a step has found a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckStatus {
-    /// It has found none.
+    /// No problem was found.
     Ok,
     /// A limit that matters to some applications only.
     Note,
-    /// The server does not tell.
+    /// The server does not provide the information.
     Skipped,
     /// A problem.
     Finding {
@@ -39,7 +39,7 @@ pub enum CheckStatus {
     },
 }
 
-/// The checks of one subject. Each gets the time since the previous one.
+/// The checks of one subject. Each check's duration is the time since the previous check.
 pub(super) struct Checklist {
     subject: String,
     since: Instant,

@@ -1,4 +1,4 @@
-//! From an address to a connection, and the findings about requests that fail.
+//! Checks each step of connecting, and turns failed requests into findings.
 
 use std::{
     io,
@@ -18,7 +18,8 @@ use super::{
 };
 use crate::{error::operation::OperationError, runtime::time::until};
 
-/// Resolves, dials and shakes hands. `None` after a finding. `remedy` is for an address that leads nowhere.
+/// Checks name resolution, the TCP connection and the TLS handshake. Returns `None` after a finding. `remedy`
+/// is the advice for an unreachable address.
 pub(super) async fn check(probe: &Probe, list: &mut Checklist, peer: &Peer, remedy: &str) -> Option<()> {
     resolve(probe, list, peer, remedy).await?;
     let stream = match probe.connector.connect(peer, probe.deadline().into()).await {

@@ -1,7 +1,8 @@
-//! The members, owners and offsets of a consumer group.
+//! Checks a consumer group's members, queue owners and offsets.
 //!
-//! A group that rebalances or catches up looks broken for a moment. So a symptom is a finding only if a second look has it too. Members may
-//! restart in between, so a symptom is recognised by its queue or setting, and never by their ids.
+//! A group that is rebalancing or catching up looks broken for a moment, so a symptom becomes a finding only
+//! if a second snapshot shows it too. Members may restart in between, so symptoms are identified by queue or
+//! setting, never by member id.
 
 mod finding;
 mod lag;
@@ -83,7 +84,7 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Vec<Findi
     let began = Instant::now();
     let mut group = first.clone();
     let mut has_changed = false;
-    // A member that has just started gets the time of another look.
+    // If the members changed by the second snapshot, take a third, to give new members time to start.
     for is_needed in [true, false] {
         if lasting.is_empty() || !(is_needed || has_changed) {
             break;
@@ -184,7 +185,7 @@ fn report(list: &mut Checklist, name: &str, look: &Look<'_>, findings: &[Finding
     list.otherwise_ok("offsets", format_args!("none is stuck{limit}"));
 }
 
-/// Dead letters stay after they were dealt with, so they are no finding.
+/// Dead letters remain listed after they have been dealt with, so they are only a note.
 fn note_dead_letters(list: &mut Checklist, name: &str, group: &GroupDescription) {
     if let Some(letters @ DeadLetterCount { count: 1.., .. }) = group.dead_letters() {
         let next = fill_remedy("`rmq dlq list --group GROUP` lists them", name, None);
@@ -220,7 +221,7 @@ fn unreadable(list: &mut Checklist, error: &AdminError) {
 /// What seems wrong at one moment, with the text of each case.
 type Symptoms = BTreeMap<Symptom, String>;
 
-/// It is another one once the group has made progress.
+/// A possible problem. Once the group makes progress, the symptom no longer compares equal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Symptom {
     /// Messages wait at this offset.
@@ -307,7 +308,8 @@ impl Look<'_> {
         cases.into_iter().map(|(problem, cases)| (Symptom::Other(problem, String::new()), listed(cases)))
     }
 
-    /// The finding for a queue whose offset has not moved, while the members have changed or not. `None` if another one covers it.
+    /// Explains a queue whose offset has not moved. `has_changed` says whether the membership changed
+    /// meanwhile. Returns `None` if another finding covers the queue.
     fn why_waiting(
         &self,
         queue: &MessageQueue,
@@ -374,7 +376,7 @@ impl Look<'_> {
         ];
         aspects.into_iter().flat_map(|aspect| {
             let mut members = BTreeMap::<_, Vec<_>>::new();
-            // The others divide no queues, and may read different topics.
+            // POP and pull consumers take no share of the queues, so they may read different topics.
             let dividing = self.reports().filter(|(id, _)| takes_a_share(id));
             for (value, id) in dividing.filter_map(|(id, report)| Some((aspect(report)?, id))) {
                 members.entry(value).or_default().push(id);
@@ -458,7 +460,7 @@ fn is_silent(member: &MemberDescription) -> bool {
     }
 }
 
-/// The same text for subscriptions that mean the same.
+/// Formats subscriptions canonically, so that equivalent ones compare equal.
 fn subscriptions(report: &MemberReport) -> String {
     let own = report.subscriptions.iter().filter(|it| !it.topic.starts_with(RETRY_PREFIX));
     let texts = own.map(|it| match filter_meaning(&it.expression_type, &it.expression) {

@@ -1,4 +1,4 @@
-//! Each name server, whether they agree, and the route.
+//! Checks each name server, whether they agree, and the topic's route.
 
 use std::collections::{BTreeMap, BTreeSet};
 

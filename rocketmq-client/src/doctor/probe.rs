@@ -1,4 +1,4 @@
-//! What is checked, and the client that asks.
+//! The doctor's options, and the client that makes its requests.
 
 use std::{error::Error, sync::Arc, time::Duration};
 

@@ -1,103 +1,61 @@
 //! The log lines that `rmq explain` reads, and its reports of them.
 
-#![allow(dead_code, reason = "the rest of the program is missing")]
+use rocketmq_client::explain::{LogAnalysis, ParsedLine};
+use serde_json::{Value, json};
 
-use serde_json::json;
-
-use self::{analysis::Analysis, explanation::Explanation, line::Line};
 use crate::assert_one_short_line;
-
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/analysis.rs"]
-mod analysis;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/author.rs"]
-mod author;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/causes.rs"]
-mod causes;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/codes.rs"]
-mod codes;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/diagnosis.rs"]
-mod diagnosis;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/error_text.rs"]
-mod error_text;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/explanation.rs"]
-mod explanation;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/failure.rs"]
-mod failure;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/fields.rs"]
-mod fields;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/finding.rs"]
-mod finding;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/html.rs"]
-mod html;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/level.rs"]
-mod level;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/line.rs"]
-mod line;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/party.rs"]
-mod party;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/request_line.rs"]
-mod request_line;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/text.rs"]
-mod text;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/time.rs"]
-mod time;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/timeline.rs"]
-mod timeline;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning.rs"]
-mod warning;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning_groups.rs"]
-mod warning_groups;
-#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning_kinds.rs"]
-mod warning_kinds;
 
 /// Every line and failure is counted. No text of a log becomes a control sequence, markup or shell syntax.
 pub fn check(input: &[u8]) {
     let log = String::from_utf8_lossy(input);
-    let (mut analysis, mut lines, mut failures) = (Analysis::with_timeline(), 0, 0);
+    let mut analysis = LogAnalysis::with_timeline();
+    let mut lines = 0;
+    let mut failures = 0;
     for text in log.split(['\n', '\r']).take(4) {
-        let line = line::parse(text);
-        if let Line::Failure(failure, _) = &line {
-            failures += u64::from(failure.count);
-            check_wrapped(text, failure);
+        let line = ParsedLine::new(text);
+        if let Some((count, _)) = line.failures() {
+            failures += u64::from(count);
+            check_wrapped(text, &line);
         }
         lines += 1;
         analysis.add(line, String::new);
     }
-    let it = analysis.summary();
-    assert_eq!(
-        [it.lines, it.failure_lines + it.warning_lines + it.other_lines + it.unreadable_lines],
-        [lines; 2]
-    );
-    let groups: Vec<_> = analysis.groups.iter().map(Explanation::new).collect();
-    assert_eq!(groups.iter().map(|it| it.in_request_lines + it.in_error_texts).sum::<u64>(), failures);
-    for word in groups.iter().flat_map(|group| &group.next).flat_map(|command| command.split(' ')) {
+    let report: Vec<Value> =
+        analysis.json_lines().map(|line| serde_json::from_slice(&line).expect("JSON")).collect();
+    let (summary, groups) = report.split_last().expect("a summary");
+    assert_eq!(sum(summary, &["lines"]), lines);
+    assert_eq!(sum(summary, &["failure_lines", "warning_lines", "other_lines", "unreadable_lines"]), lines);
+    let counts = groups.iter().map(|group| sum(group, &["in_request_lines", "in_error_texts"]));
+    assert_eq!(counts.sum::<u64>(), failures);
+    let commands = groups.iter().flat_map(|group| group["next"].as_array().expect("a list"));
+    for word in commands.flat_map(|command| command.as_str().expect("a command").split(' ')) {
         let is_quoted = word.starts_with('\'') && word.ends_with('\'');
         let name = if is_quoted { word[1..word.len() - 1].replace('|', "") } else { word.into() };
         assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "%_-".contains(c)), "{word}");
     }
-    if failures > 0 || !it.warnings.is_empty() {
-        text::report(&analysis).split('\n').for_each(assert_one_short_line);
-        assert_eq!(tags(&analysis), tags(&Analysis::with_timeline()));
+    if failures > 0 || summary["warnings"] != json!([]) {
+        analysis.to_text().split('\n').for_each(assert_one_short_line);
+        assert_eq!(tags(&analysis), tags(&LogAnalysis::with_timeline()));
     }
 }
 
-/// A line of text says the same inside Docker's JSON.
-fn check_wrapped(text: &str, failure: &failure::Failure) {
+fn sum(object: &Value, fields: &[&str]) -> u64 {
+    fields.iter().map(|field| object[field].as_u64().expect("a count")).sum()
+}
+
+/// A text line parses to the same failure when it is wrapped in Docker's JSON.
+fn check_wrapped(text: &str, line: &ParsedLine) {
     // Nesting is limited, and the colours of rsyslog would be removed twice.
     if text.contains(['{', '#']) {
         return;
     }
-    let Line::Failure(wrapped, _) = line::parse(&json!({ "log": text }).to_string()) else {
-        panic!("no failure in JSON: {text:?}");
-    };
-    let facts =
-        |it: &failure::Failure| (it.code.code, it.count, it.stage, it.certainty, it.times, it.reason.clone());
-    assert_eq!(facts(&wrapped), facts(failure));
+    let wrapped = ParsedLine::new(&json!({ "log": text }).to_string());
+    assert_eq!(wrapped.failures(), line.failures(), "{text:?}");
 }
 
-fn tags(analysis: &Analysis) -> usize {
+fn tags(analysis: &LogAnalysis) -> usize {
     let mut page = Vec::new();
-    html::write(analysis, &mut page).expect("a vector");
+    analysis.write_html(&mut page).expect("a vector");
     String::from_utf8(page).expect("UTF-8").matches('<').count()
 }
 

@@ -4,14 +4,12 @@ use std::io::{Read, Write};
 
 use bytes::Bytes;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-
-use crate::{
-    golden,
-    message::{
-        compression::{self, CompressionFormat, DecompressError},
-        stored::StoredRecord,
-    },
+use rocketmq_client::{
+    CompressionFormat,
+    fuzz_bridge::message::{self, DecompressFailure, Record, sys_flag},
 };
+
+use crate::golden;
 
 /// An input that begins with an even byte, as frames do, is decompressed. Any other is the options and the content of frames.
 pub fn check(input: &[u8]) {
@@ -35,8 +33,8 @@ fn round_trip(options: u8, block: u8, body: &[u8]) {
     assert_exact_limit(&frame, body);
     assert_exact_limit(&frame.repeat(2), &body.repeat(2));
     let cut = &frame[..frame.len().saturating_sub(usize::from(block) + 1)];
-    assert!(matches!(decompress(cut, MAX_BYTES), Err(DecompressError::Corrupt { .. })));
-    if let Some(frame) = compression::compress(body, CompressionFormat::Lz4) {
+    assert!(matches!(decompress(cut, MAX_BYTES), Err(DecompressFailure::Corrupt)));
+    if let Some(frame) = message::compress(body, CompressionFormat::Lz4) {
         assert_exact_limit(&frame, body);
     }
 }
@@ -44,12 +42,12 @@ fn round_trip(options: u8, block: u8, body: &[u8]) {
 fn assert_exact_limit(frames: &[u8], body: &[u8]) {
     assert_eq!(decompress(frames, body.len()).expect("valid frames"), body);
     if let Some(less) = body.len().checked_sub(1) {
-        assert!(matches!(decompress(frames, less), Err(DecompressError::TooLarge { .. })));
+        assert!(matches!(decompress(frames, less), Err(DecompressFailure::TooLarge)));
     }
 }
 
-fn decompress(frames: &[u8], max: usize) -> Result<Bytes, DecompressError> {
-    compression::decompress(frames, CompressionFormat::Lz4.sys_flag(), max)
+fn decompress(frames: &[u8], max: usize) -> Result<Bytes, DecompressFailure> {
+    message::decompress(frames, sys_flag(CompressionFormat::Lz4), max)
 }
 
 fn encode(options: u8, block: u8, body: &[u8]) -> Vec<u8> {
@@ -69,8 +67,8 @@ fn encode(options: u8, block: u8, body: &[u8]) -> Vec<u8> {
 
 /// The golden frames, also after a skippable one, and frames with each combination of options.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let records = StoredRecord::decode_all(golden::records().concat().into()).flatten();
-    let java = records.filter(|record| record.sys_flag == CompressionFormat::Lz4.sys_flag());
+    let records = Record::decode_all(golden::records().concat().into());
+    let java = records.filter(|record| record.sys_flag == sys_flag(CompressionFormat::Lz4));
     let java =
         java.flat_map(|it| [it.body.to_vec(), [b"\x50\x2A\x4D\x18\x01\0\0\0?", &it.body[..]].concat()]);
     let body = b"two apples ".repeat(12);

@@ -2,14 +2,12 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use crate::{
-    golden,
-    message::{
-        properties,
-        received::{DecodeLimits, ReceivedMessage, decode},
-        stored::StoredRecord,
-    },
+use rocketmq_client::{
+    ReceivedMessage,
+    fuzz_bridge::message::{Record, check_point, decode, push_property},
 };
+
+use crate::golden;
 
 /// Each accessor agrees with the list of entries, and that list survives the encoder.
 pub fn check(input: &[u8]) {
@@ -30,7 +28,7 @@ pub fn check(input: &[u8]) {
         let (start, end) = name.split_at(name.floor_char_boundary(name.len() / 2));
         assert_eq!([name, start, end].map(|name| message.property(name)), [name, start, end].map(get));
     }
-    assert_eq!((message.tag(), message.check_point()), (get("TAGS"), get("POP_CK")));
+    assert_eq!((message.tag(), check_point(&message)), (get("TAGS"), get("POP_CK")));
     assert_eq!(message.topic(), get("RETRY_TOPIC").unwrap_or(TOPIC));
     assert_eq!(message.message_id(), get("UNIQ_KEY").unwrap_or(&message.offset_message_id().to_string()));
     // These are the keys that brokers index.
@@ -38,7 +36,7 @@ pub fn check(input: &[u8]) {
     assert_eq!(Vec::from_iter(message.keys()), Vec::from_iter(keys));
 
     let mut encoded = String::new();
-    entries.iter().for_each(|(name, value)| properties::push(&mut encoded, name, [*value]));
+    entries.iter().for_each(|(name, value)| push_property(&mut encoded, name, value));
     assert_eq!(Vec::from_iter(receive(encoded.as_bytes()).properties()), entries);
 }
 
@@ -53,21 +51,22 @@ pub(crate) fn reference(encoded: &[u8]) -> Vec<(String, String)> {
 
 /// The message of a record with these properties.
 fn receive(encoded: &[u8]) -> ReceivedMessage {
-    static RECORD: LazyLock<StoredRecord> = LazyLock::new(|| {
-        let record = StoredRecord::decode(&golden::records().remove(0).into()).expect("a golden record");
-        StoredRecord { topic: TOPIC.into(), body: "body".into(), ..record }
+    static RECORD: LazyLock<Record> = LazyLock::new(|| {
+        let record = Record::decode(&golden::records().remove(0).into()).expect("a golden record");
+        Record { topic: TOPIC.into(), body: "body".into(), ..record }
     });
-    let mut record = Vec::from(&StoredRecord { properties: "?".repeat(encoded.len()), ..RECORD.clone() });
+    let mut record = Record { properties: "?".repeat(encoded.len()), ..RECORD.clone() }.encode();
     record.splice(record.len() - encoded.len().., encoded.iter().copied());
-    let message = decode(record.into(), &"broker-a".into(), DecodeLimits::default()).next();
+    let message = decode(record.into(), MAX_BODY_BYTES).next();
     message.expect("one message").expect("no properties make a message corrupt")
 }
 
 /// The properties of the golden records, and those of a retry.
 pub fn seeds() -> Vec<Vec<u8>> {
     let retry = "KEYS\u{1}a b\u{2}RETRY_TOPIC\u{1}orders\u{2}POP_CK\u{1}0 1 2 3 1 a 4 5\u{2}KEYS\u{1}c d";
-    let records = StoredRecord::decode_all(golden::records().concat().into()).flatten();
+    let records = Record::decode_all(golden::records().concat().into());
     records.map(|record| record.properties.into()).chain([retry.into()]).collect()
 }
 
+const MAX_BODY_BYTES: usize = 16 << 10;
 const TOPIC: &str = "%RETRY%shop";

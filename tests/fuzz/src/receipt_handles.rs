@@ -1,30 +1,18 @@
 //! Receipt handles, and the texts of a response from which they are built.
 
-use bytes::Bytes;
-use rocketmq_transport::{Code, FieldError, HeaderEncoding, Request};
+use rocketmq_client::fuzz_bridge::pop::{Handle, Response, acked_offsets};
+use rocketmq_transport::{FieldError, HeaderEncoding};
 
-use crate::{
-    assert_one_short_line,
-    header::PlainHeader,
-    protocol::{
-        consume::{
-            batch_ack::BatchAck,
-            pop::{PopResponse, PoppedMessage},
-            receipt_handle::ReceiptHandle,
-        },
-        json::JsonBody,
-        operation::DecodeHeader,
-    },
-};
+use crate::{assert_one_short_line, header::PlainHeader};
 
 /// The first line of the input is a handle, and the others are the fields of a response. Both survive their encoders, and an ack
 /// names exactly the offset of its message.
 pub fn check(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
-    match first.parse::<ReceiptHandle>() {
+    match Handle::parse(first) {
         Ok(handle) => {
-            for (read, written) in first.split(' ').zip(handle.to_string().split(' ')) {
+            for (read, written) in first.split(' ').zip(handle.encode().split(' ')) {
                 assert!(
                     read == written || read.parse::<i128>().is_ok_and(|read| read.to_string() == written)
                 );
@@ -41,36 +29,28 @@ pub fn check(input: &[u8]) {
     }
 }
 
-fn check_handle(handle: &ReceiptHandle) {
-    assert_eq!(handle.to_string().parse().as_ref(), Ok(handle));
-    if BatchAck::accepts(handle) {
-        let mut batch = BatchAck::new(&handle.broker);
-        batch.add("shop", "orders", handle).expect("an accepted handle");
-        let body = batch.to_json();
-        assert!(body.len() < 12_000 + 6 * handle.broker.len());
-        let acks = BatchAck::parse(&body).expect("our own body").acks.remove(0);
-        assert!(acks.offsets.iter().map(|bit| acks.start_offset + bit as i64).eq([handle.queue_offset]));
+fn check_handle(handle: &Handle) {
+    assert_eq!(Handle::parse(&handle.encode()).as_ref(), Ok(handle));
+    if handle.fits_batch_ack() {
+        let body = handle.batch_ack().expect("an accepted handle");
+        assert!(body.len() < 12_000 + 6 * handle.broker().len());
+        assert_eq!(acked_offsets(&body).expect("our own body"), [handle.queue_offset()]);
     }
 }
 
-fn check_response(response: &PopResponse) {
-    let fields = Request { code: Code::SUCCESS, header: response, body: Bytes::new() }.fields();
-    assert_eq!(receive(fields).as_ref(), Ok(response));
-    for (queue, offsets) in response.message_offsets.iter().take(4) {
-        let (topic, queue_id) = (&*queue.retry.topic_name("shop", "orders"), queue.queue_id);
-        let messages =
-            offsets.iter().map(|&queue_offset| PoppedMessage { topic, queue_id, queue_offset, handle: None });
-        let handles = response.receipt_handles(&"broker-a".into(), messages);
+fn check_response(response: &Response) {
+    assert_eq!(receive(response.fields()).as_ref(), Ok(response));
+    for (queue, offsets) in response.message_offsets().take(4) {
+        let handles = response.receipt_handles(queue, offsets);
         assert_eq!(handles.len(), offsets.len());
-        let start = if response.start_offsets.is_empty() {
-            offsets.first()
+        let start = if response.has_start_offsets() {
+            response.start_offset(queue)
         } else {
-            response.start_offsets.get(queue)
+            offsets.first().copied()
         };
         for (handle, offset) in handles.iter().zip(offsets) {
-            let position =
-                handle.as_ref().ok().map(|it| (it.retry, it.queue_id, it.start_offset, it.queue_offset));
-            assert_eq!(position, start.map(|start| (queue.retry, queue_id, *start, *offset)));
+            let position = handle.as_ref().ok().map(|it| (it.queue(), it.start_offset(), it.queue_offset()));
+            assert_eq!(position, start.map(|start| (queue, start, *offset)));
         }
         if let Some(Ok(handle)) = handles.last() {
             assert!(response.order_count(handle).is_none_or(|count| count > 0));
@@ -79,8 +59,8 @@ fn check_response(response: &PopResponse) {
     }
 }
 
-fn receive(fields: Vec<(String, String)>) -> Result<PopResponse, FieldError> {
-    PopResponse::decode(&PlainHeader { fields, ..PlainHeader::default() }.to_response(HeaderEncoding::Binary))
+fn receive(fields: Vec<(String, String)>) -> Result<Response, FieldError> {
+    Response::decode(&PlainHeader { fields, ..PlainHeader::default() }.to_response(HeaderEncoding::Binary))
 }
 
 /// A plain delivery, an ordered one through a proxy, and the extremes.

@@ -1,22 +1,17 @@
 //! Stored records and batches, against a parser that reads them field by field.
 
 use bytes::{Buf, Bytes};
+use rocketmq_client::{
+    CompressionFormat, CorruptMessageKind, ReceivedMessage,
+    fuzz_bridge::message::{Record, compress, decode, decode_buffered, decompress, sys_flag},
+};
 use rocketmq_transport::ErrorChain;
 
-use crate::{
-    assert_one_short_line, golden,
-    message::{
-        compression::{CompressionFormat, compress, decompress},
-        received::{BufferedMessage, CorruptMessageKind, DecodeLimits, ReceivedMessage, decode},
-        stored::StoredRecord,
-    },
-    properties,
-};
+use crate::{assert_one_short_line, golden, properties};
 
 /// The input is the body of a response. Each of its messages is read as it is stored, or reported as corrupt.
 pub fn check(input: &[u8]) {
-    let limits = DecodeLimits { max_body_bytes: MAX_BODY_BYTES };
-    let ours = decode(Bytes::copy_from_slice(input), &"broker-a".into(), limits).map(|message| {
+    let ours = decode(Bytes::copy_from_slice(input), MAX_BODY_BYTES).map(|message| {
         let message = message.inspect_err(|error| {
             assert_one_short_line(&ErrorChain::new(error).to_string());
             assert!(error.kind() != CorruptMessageKind::Checksum || error.message_id().is_some());
@@ -35,24 +30,23 @@ pub fn check(input: &[u8]) {
     });
     let expected = split(input).flat_map(|record| record.and_then(messages).unwrap_or_else(|| vec![None]));
     assert_eq!(Vec::from_iter(ours), Vec::from_iter(expected));
-    for record in StoredRecord::decode_all(Bytes::copy_from_slice(input)).flatten() {
-        assert_eq!(StoredRecord::decode(&Vec::from(&record).into()), Ok(record));
+    for record in Record::decode_all(Bytes::copy_from_slice(input)) {
+        assert_eq!(Record::decode(&record.encode().into()), Some(record));
     }
-    check_buffered(&Bytes::copy_from_slice(input), limits);
+    check_buffered(&Bytes::copy_from_slice(input));
 }
 
 /// Messages that stay in their response are the same as those that are decoded at once.
-fn check_buffered(body: &Bytes, limits: DecodeLimits) {
-    let mut decoded = decode(body.clone(), &"broker-a".into(), limits).peekable();
+fn check_buffered(body: &Bytes) {
+    let mut decoded = decode(body.clone(), MAX_BODY_BYTES).peekable();
     let Some(Ok(first)) = decoded.peek() else { return };
-    let Some(buffered) = BufferedMessage::in_response(body, first.queue(), first.queue().topic(), |_| true)
-    else {
+    let Some(buffered) = decode_buffered(body, first.queue()) else {
         return;
     };
     let parts = |it: ReceivedMessage| {
         (format!("{it:?} {:?}", Vec::from_iter(it.properties())), it.body().clone(), it.flag())
     };
-    let buffered = buffered.into_iter().map(|it| parts(it.unpack().expect("an intact message")));
+    let buffered = buffered.into_iter().map(|it| parts(it.expect("an intact message")));
     assert!(buffered.eq(decoded.map(|it| parts(it.expect("an intact message")))));
 }
 
@@ -138,20 +132,21 @@ fn counted<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
 /// The golden records, also as retries, with long topics, and compressed.
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut records = Vec::new();
-    for record in StoredRecord::decode_all(golden::records().concat().into()).flatten() {
+    for record in Record::decode_all(golden::records().concat().into()) {
         for format in [CompressionFormat::Lz4, CompressionFormat::Zlib] {
-            let (sys_flag, body) = (record.sys_flag | format.sys_flag(), compress(&record.body, format));
-            records.extend(body.map(|body| StoredRecord { sys_flag, body: body.into(), ..record.clone() }));
+            let sys_flag = record.sys_flag | sys_flag(format);
+            let body = compress(&record.body, format);
+            records.extend(body.map(|body| Record { sys_flag, body: body.into(), ..record.clone() }));
         }
         let properties = "RETRY_TOPIC\u{1}orders\u{2}POP_CK\u{1}0 1 2 3 1 a 4 5".into();
-        records.push(StoredRecord { topic: "%RETRY%".repeat(20), properties, ..record.clone() });
+        records.push(Record { topic: "%RETRY%".repeat(20), properties, ..record.clone() });
         records.push(record);
     }
-    let plain = StoredRecord { sys_flag: 0, body: Bytes::new(), ..records[0].clone() };
-    let pulled = (0..5).flat_map(|queue_offset| Vec::from(&StoredRecord { queue_offset, ..plain.clone() }));
+    let plain = Record { sys_flag: 0, body: Bytes::new(), ..records[0].clone() };
+    let pulled = (0..5).flat_map(|queue_offset| Record { queue_offset, ..plain.clone() }.encode());
     // Without a checksum, changes of the body reach the decoders.
     let unchecked =
-        records.iter().map(Vec::from).map(|record| [&record[..8], &[0; 4], &record[12..]].concat());
+        records.iter().map(Record::encode).map(|record| [&record[..8], &[0; 4], &record[12..]].concat());
     unchecked
         .chain(golden::records().iter().map(|record| record.repeat(2)))
         .chain([pulled.collect()])

@@ -48,7 +48,8 @@ use crate::{
     output::log::{self, LogFormat, StderrLog},
 };
 
-/// Sends and receives messages of Apache RocketMQ, prints offsets, routes and topics, and runs a broker in memory.
+/// Sends and receives Apache RocketMQ messages, manages topics and groups, diagnoses failures, and runs an
+/// in-memory broker.
 #[derive(Debug, Parser)]
 #[command(name = "rmq", version, propagate_version = true, after_long_help = log::HELP)]
 pub(crate) struct Cli {
@@ -56,7 +57,8 @@ pub(crate) struct Cli {
     #[arg(short, long, action = ArgAction::Count, global = true, display_order = 100)]
     pub(crate) verbose: u8,
 
-    /// Format of the log. Without -v and RUST_LOG, this option turns on warnings [default: text]
+    /// Log format. If neither -v nor RUST_LOG is set, this option also enables logging at warn level
+    /// [default: text]
     #[arg(long, value_enum, value_name = "FORMAT", global = true, display_order = 101)]
     pub(crate) log_format: Option<LogFormat>,
 
@@ -90,7 +92,7 @@ pub(crate) fn command() -> Command {
     lenient(Cli::command())
 }
 
-/// A line for each time in the arguments that could be misunderstood, with the instant that it was taken for.
+/// Returns a note for each ambiguous time argument, saying how it was interpreted.
 pub(crate) fn time_notes(matches: &ArgMatches) -> Vec<String> {
     let note = |id: &str| {
         let OffsetPoint::Time(time) = *matches.try_get_one(id).ok()?? else { return None };
@@ -103,15 +105,15 @@ pub(crate) fn time_notes(matches: &ArgMatches) -> Vec<String> {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Subcommand {
-    /// Runs a name server and a broker in memory until Ctrl-C
+    /// Runs an in-memory name server and broker until Ctrl-C
     ///
-    /// The first line on standard output is the name server's address. All messages are lost at the end.
+    /// The first line on standard output is the name server's address. All messages are lost on exit.
     Broker(BrokerArgs),
-    /// Prints all masters and replicas, with their versions, messages per second and disk use
+    /// Lists all masters and replicas, with their versions, message rates and disk usage
     ///
-    /// Exit code: 0 printed, 1 a broker or all name servers have failed, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 a broker or all name servers failed; 2 invalid arguments.
     Cluster(AdminArgs),
-    /// Prints a script that completes commands and options in a shell
+    /// Prints a shell completion script
     ///
     /// For bash, add `source <(rmq completions bash)` to ~/.bashrc.
     Completions {
@@ -120,94 +122,101 @@ pub(crate) enum Subcommand {
     },
     /// Receives messages and prints them
     ///
-    /// Ends after --count messages, after --idle-timeout seconds without one, or on Ctrl-C. Messages that were received and not
-    /// acked are then returned to the brokers, and the counts are printed on standard error. A second Ctrl-C ends the
-    /// program at once with code 130; these messages are delivered again a minute after they were received. Brokers that
-    /// cannot be read get a warning on standard error and are tried again. Without a route, the run ends after 10 seconds.
+    /// Stops after --count messages, at the --idle-timeout, or on Ctrl-C. It then returns unacknowledged
+    /// messages to the brokers, and prints the totals on standard error. A second Ctrl-C exits immediately
+    /// with code 130; those messages are then redelivered a minute after they were received. A failing broker
+    /// causes a warning on standard error and is retried. If the topic's route is unavailable, the command
+    /// gives up after 10 seconds.
     ///
     /// In group mode, --filter applies to all topics. --idle-timeout covers only this member's queues, and
-    /// the run fails if another member still has the lock of one.
+    /// the command fails if another member still holds the lock on one of them.
     ///
-    /// Exit code: 0 success, 1 fewer messages than --count, an ack failed, a broker or the route could not be read when
-    /// --idle-timeout or Ctrl-C ended the run, or an error, 2 invalid arguments.
+    /// Exit code: 0 success; 1 fewer messages than --count, a failed ack, a broker or route that was
+    /// unavailable at the idle timeout or Ctrl-C, or another error; 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
     /// Lists and resends the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
-    /// Checks each step of a request, and prints its time, what is wrong, and the remedy
+    /// Checks each step of a request, and prints timings, problems and remedies
     ///
-    /// Run it where the application runs, with the same connection options. It changes nothing and joins no group. What a
-    /// server does not tell is listed as skipped.
+    /// Run it where the application runs, with the same connection options. It changes nothing and joins no
+    /// group. A check is listed as skipped if the server does not provide the information.
     ///
-    /// Checking the right to send needs version 5.3.2. In the check for reading, brokers since 5.3 accept GET
-    /// in place of SUB. --group needs the rights of `rmq group describe`, and at version 5 --producer-group
-    /// needs GET on the cluster. Add your options for keys and TLS to the commands in remedies.
+    /// Checking the send permission requires RocketMQ 5.3.2. For the read check, brokers since 5.3 accept GET
+    /// in place of SUB. --group requires the same permissions as `rmq group describe`. On RocketMQ 5,
+    /// --producer-group requires GET on the cluster. Add your credential and TLS options to the suggested
+    /// commands.
     ///
-    /// In JSON, a `step` has a name such as discovery, resolve, dial, tls, brokers, route, agreement,
+    /// In JSON output, `step` is a name such as discovery, resolve, dial, tls, brokers, route, agreement,
     /// masters, permissions, settings, credentials, access, version, disk, pop, replicas, features,
     /// producers, group, members, member, owners, offsets, retries or dlq.
     ///
-    /// Exit code: 0 no finding, 1 a finding, 2 invalid arguments.
+    /// Exit code: 0 no findings; 1 at least one finding; 2 invalid arguments.
     Doctor(DoctorArgs),
-    /// Explains the failures in a log, or a code: cause, time per stage, whether the message may be stored, next command
+    /// Explains an error code, or the failures in a log
     ///
-    /// Reads the client's lines as text, logfmt or JSON, and the texts of its errors, also with colours,
-    /// with prefixes of kubectl, journald or Docker, and among other lines. Failures are grouped by cause, broker and
-    /// stage. Ctrl-C ends an endless input and prints the report. Makes no request.
+    /// Failures are grouped by cause, broker and stage. For each group, the report shows the time per stage,
+    /// whether the messages may be stored, and what to run next. Add your name servers and credentials to the
+    /// suggested commands. Ctrl-C stops reading and prints the report. The command makes no network requests.
     ///
-    /// CSV and indented JSON are read, too. Times are in ISO 8601 or syslog's form, are local unless they
-    /// have a zone, and are printed in UTC. Lines over 128 KiB count as unreadable. Memory stays under 64
-    /// MiB, since a log with very many brokers, topics or causes has them merged. Add your name servers and
-    /// keys to the commands in the report.
+    /// It reads the client's log lines and error messages as text, logfmt, CSV or JSON (compact or indented).
+    /// Colours, prefixes from kubectl, journald or Docker, and unrelated lines are tolerated. Timestamps may
+    /// be in ISO 8601 or syslog format, count as local time unless they include a zone, and are printed in
+    /// UTC.
     ///
-    /// Some error texts without a code, such as those of invalid settings, count as unrelated lines.
+    /// Lines over 128 KiB count as unreadable. Some error messages without a code, such as those about
+    /// invalid settings, count as unrelated. If a log names very many brokers, topics or causes, they are
+    /// merged to keep memory use under 64 MiB.
     ///
-    /// The JSON summary has `warnings` and the ordered `findings`, one for each cause. A finding names its
-    /// largest group, and lists other places and consequences as `related`. A `party` is application, client,
-    /// network, broker, name-server, certificate or unknown. It is the first of `parties`, which lists two if
-    /// the log cannot tell them apart.
+    /// The JSON summary contains `warnings` and the ranked `findings`, one per cause. A finding names its
+    /// largest group, and lists other occurrences and consequences under `related`. `party` says who is at
+    /// fault: application, client, network, broker, name-server, certificate or unknown. It is the first
+    /// entry of `parties`, which lists two if the log cannot distinguish them.
     ///
-    /// Exit code: 0 explained, whatever the log says, 1 a file was not read to its end or the page was not written, 2
-    /// invalid arguments.
+    /// Exit code: 0 report produced, even if the log contains failures; 1 a file was not read completely, or
+    /// the page could not be written; 2 invalid arguments.
     Explain(ExplainArgs),
     /// Lists, describes, creates, deletes and resets consumer groups
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Prints what message ids say: who sent a message and when, or where it is stored
+    /// Decodes message ids: who sent a message and when, or where it is stored
     ///
-    /// The month of the time is the current one, or the one before. Java clients count in their local time.
+    /// An id records only the time since the start of a month, which is taken to be the current or the
+    /// previous month. Java clients count in their local time zone.
     Id(IdArgs),
     /// Finds and reads stored messages, without a consumer group
     #[command(subcommand)]
     Message(MessageCommand),
-    /// Prints the offset of each queue of a topic, or the lag of a consumer group
+    /// Prints the offsets of a topic's queues, or a consumer group's lag
     ///
-    /// Exit code: 0 all printed, 1 some missing, 2 invalid arguments.
+    /// Exit code: 0 all printed; 1 some missing; 2 invalid arguments.
     Offsets(OffsetsArgs),
     /// Sends messages and reports the outcome of each
     ///
-    /// With --sharding-key, up to 256 messages share a request and its outcome, except with a delay, --rate,
-    /// --compress, --transaction or --oneway. A message that is reported as Unknown can be stored after later
-    /// ones.
+    /// With --sharding-key, up to 256 messages are sent as one batch and share its outcome, except with a
+    /// delay, --rate, --compress, --transaction or --oneway. A message reported as Unknown may be stored
+    /// after later messages.
     ///
-    /// The JSON summary of --transaction commit has `unconfirmed_commits`, if there are any.
+    /// With --transaction commit, the JSON summary lists any `unconfirmed_commits`.
     ///
-    /// Exit code: 0 all stored, 1 some not stored or not sent, 2 invalid arguments. After Ctrl-C no further sends
-    /// start, those in flight end within their timeouts, and the summary is printed; a second Ctrl-C ends the program
-    /// at once with code 130. On SIGUSR1 the requests in flight are listed on standard error.
+    /// Ctrl-C stops new sends, waits for those in flight to complete or time out, and prints the summary. A
+    /// second Ctrl-C exits immediately with code 130. SIGUSR1 lists the requests in flight on standard error.
+    ///
+    /// Exit code: 0 all stored; 1 some not stored or not sent; 2 invalid arguments.
     Produce(Box<ProduceArgs>),
     /// Recalls a delayed message, so that it is not delivered
     ///
-    /// Needs brokers of version 5.3.2 or later with the setting recallMessageEnable=true. Exit code: 0 recalled, 1 not
-    /// recalled, 2 invalid arguments.
+    /// Requires RocketMQ 5.3.2 or later, with recallMessageEnable=true on the brokers.
+    ///
+    /// Exit code: 0 recalled; 1 not recalled; 2 invalid arguments.
     Recall(RecallArgs),
-    /// Sends a request, and prints the reply of a consumer
+    /// Sends a request, and prints a consumer's reply
     ///
-    /// Exit code: 0 printed, 1 no reply or not sent, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 no reply, or not sent; 2 invalid arguments.
     Request(RequestArgs),
-    /// Prints the brokers of a topic, and how long the name server took
+    /// Prints a topic's brokers, and the name server's response time
     ///
-    /// Exit code: 0 printed, 1 no route, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 no route; 2 invalid arguments.
     Route(RouteArgs),
     /// Creates, deletes and lists topics
     #[command(subcommand)]

@@ -81,7 +81,7 @@ fn replaced_keys(args: &ConnectArgs, given: &AccessKeys<'_>) -> Vec<&'static str
     keys.into_iter().filter(|(_, is_replaced)| *is_replaced).map(|(key, _)| key).collect()
 }
 
-/// Builds a client. An error is one of the arguments.
+/// Builds a client. Any failure is a usage error.
 pub(crate) fn build(builder: ClientBuilder) -> Result<Client, CommandError> {
     builder.build().map_err(invalid)
 }

@@ -1,4 +1,4 @@
-//! What users type and hand over: values with units, times, and the lines of files.
+//! User input: values with units, times, and the lines of files.
 
 pub(crate) mod bodies;
 pub(crate) mod json;

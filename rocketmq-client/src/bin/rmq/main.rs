@@ -1,20 +1,16 @@
-//! `rmq`: sends and receives messages of Apache RocketMQ, prints offsets, routes and topics, and runs a broker in memory.
+//! `rmq`: a command line for Apache RocketMQ that sends, receives, administers and diagnoses.
 //!
-//! Exit codes: 0 if everything was done, 1 if part of it was not, 2 for invalid arguments, 130 if a second interrupt
-//! ended the program.
+//! Exit codes: 0 on success, 1 if any part of the work failed, 2 for invalid arguments, and 130 after a
+//! second interrupt.
 //!
-//! `docs/maintainers/architecture.md` has the order of the modules.
+//! `docs/maintainers/architecture.md` describes how the modules are layered.
 
 mod commands;
 mod connect;
 mod error;
 mod input;
 mod output;
-#[path = "../../observe/command.rs"]
-mod placeholders;
 mod signals;
-#[path = "../../runtime/sync.rs"]
-mod sync;
 
 use std::process::ExitCode;
 

@@ -1,7 +1,6 @@
 //! What users read: results on standard output, and remarks and the log on standard error.
 
 mod format;
-pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod message;
 pub(crate) mod outcomes;
@@ -9,7 +8,7 @@ pub(crate) mod plan;
 pub(crate) mod progress;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
-pub(crate) mod table;
-pub(crate) mod wrap;
+
+pub(crate) use rocketmq_client::cli_bridge::{json, table, wrap};
 
 pub(crate) use self::format::{BodyFormat, OutputFormat};

@@ -28,7 +28,7 @@ pub(super) fn findings<'a>(
     flow: GroupFlow,
     loads: impl Iterator<Item = (String, &'a ConsumerLoad)>,
 ) -> Vec<Finding> {
-    // The offsets of the second look may trail by a commit more than those of the first.
+    // The second snapshot's offsets may be up to one commit interval staler than the first's.
     let noise = MIN_GROWTH.max((flow.rate_out() * COMMIT_INTERVAL.as_secs_f64()) as u64);
     let has_grown = flow.arrived.saturating_sub(flow.passed) > noise;
     // A member has watched for a minute, so it notices a slower growth, and one that the progress of other members hides.
@@ -69,9 +69,9 @@ pub(super) fn why_stuck(queue: &MessageQueue, load: &ConsumerLoad) -> Option<Pro
     }
 }
 
-/// That of Java's members.
+/// The commit interval of Java consumers.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-/// A lag that has grown by fewer messages may be a passing one.
+/// Lag growth up to this many messages may be transient.
 const MIN_GROWTH: u64 = 10;
 
 #[cfg(test)]

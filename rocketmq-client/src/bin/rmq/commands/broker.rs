@@ -17,12 +17,12 @@ use crate::{error::CommandError, output::stderr, signals};
 
 #[derive(Debug, Args)]
 pub(crate) struct BrokerArgs {
-    /// Port of the name server on 127.0.0.1; 0 takes a free one
+    /// Name server port on 127.0.0.1; 0 picks a free port
     #[arg(long, default_value_t = 0)]
     pub(crate) port: u16,
 
-    /// Creates a topic, by default with 4 queues; may be repeated. Other topics are created by the first message sent
-    /// to them
+    /// Creates a topic, with 4 queues by default; may be repeated. Any other topic is created when a message
+    /// is first sent to it
     #[arg(short, long = "topic", value_name = "NAME[:QUEUES]")]
     pub(crate) topics: Vec<TopicSpec>,
 
@@ -30,7 +30,7 @@ pub(crate) struct BrokerArgs {
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) brokers: usize,
 
-    /// Adds a fault to servers; may be repeated (--help lists the faults)
+    /// Injects a fault; may be repeated (--help lists the faults)
     #[arg(long = "fault", value_name = "SPEC", long_help = fault::HELP)]
     pub(crate) faults: Vec<FaultSpec>,
 }
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: BrokerArgs) -> Result<ExitCode, CommandError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts a broker. Every error but that of a port is one of the arguments.
+/// Starts a broker. Any error other than a failure to listen is a usage error.
 pub(crate) async fn start(builder: EmbeddedBrokerBuilder) -> Result<EmbeddedBroker, CommandError> {
     builder.start().await.map_err(|error| match &error {
         EmbeddedBrokerError::Listen { .. } => CommandError::failed(ErrorChain::new(&error)),
@@ -79,7 +79,7 @@ pub(crate) async fn start(builder: EmbeddedBrokerBuilder) -> Result<EmbeddedBrok
     })
 }
 
-/// Standard output has only the address of the name server, for scripts. The rest is on standard error.
+/// Prints only the name server's address to standard output, for scripts, and the rest to standard error.
 fn print_addresses(broker: &EmbeddedBroker) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let namesrv = broker.namesrv();

@@ -58,7 +58,7 @@ async fn consume(
     args: &ConsumeArgs,
     interrupt: &CancellationToken,
 ) -> Result<ExitCode, CommandError> {
-    // The consumer starts with its first receive.
+    // The consumer does not start until the first receive, so the check still sees the group unchanged.
     interrupt.run_until_cancelled(history::check(client, args)).await.transpose()?;
     let format = LineFormat { output: args.output, body: args.body };
     let mut run =
@@ -109,7 +109,8 @@ impl<S: MessageSource> ConsumeRun<S> {
         }
     }
 
-    /// Writes a line for each message, and settles it. Returns false after an interrupt.
+    /// Prints each message and hands it back to the source to be acked or released. Returns false if
+    /// interrupted.
     async fn write(
         &mut self,
         messages: Vec<S::Message>,
@@ -135,7 +136,7 @@ impl<S: MessageSource> ConsumeRun<S> {
         ended
     }
 
-    /// The next messages, up to `max`; none after the time limit.
+    /// Receives up to `max` messages, or returns `None` at the idle timeout.
     async fn next(
         &mut self,
         max: NonZeroUsize,
@@ -162,5 +163,5 @@ impl<S: MessageSource> ConsumeRun<S> {
 
 /// The most messages that are written together.
 const MAX_BATCH: u64 = 256;
-/// How long name servers may fail at the start.
+/// How long the first route lookup may keep failing before the run gives up.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);

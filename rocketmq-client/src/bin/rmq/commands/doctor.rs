@@ -27,15 +27,17 @@ pub(crate) struct DoctorArgs {
     #[arg(short, long)]
     pub(crate) topic: Option<String>,
 
-    /// Checks the members, owners and offsets of this consumer group, and the right to read instead of that to send
+    /// Checks this consumer group's members, queue owners and offsets. Checks the permission to read instead
+    /// of the permission to send
     #[arg(short, long)]
     pub(crate) group: Option<String>,
 
-    /// Checks that this producer group is registered at each broker of the topic, which asks it about undecided transactions
+    /// Checks that this producer group is registered with each of the topic's brokers, so that they can ask
+    /// it about undecided transactions
     #[arg(long, value_name = "GROUP", requires = "topic")]
     pub(crate) producer_group: Option<String>,
 
-    /// Makes it a finding if a broker does not serve POP
+    /// Reports a finding if a broker does not support POP
     #[arg(long)]
     pub(crate) pop: bool,
 
@@ -43,8 +45,8 @@ pub(crate) struct DoctorArgs {
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds, requires = "group")]
     pub(crate) stuck_after: Duration,
 
-    /// Pause before a second look at a group that seems to have a problem; it should be longer than the members take
-    /// to commit and to rebalance. A bare number is seconds
+    /// How long to wait before rechecking a group that seems to have a problem. This should exceed the time
+    /// its members need to commit and rebalance. A bare number is seconds
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = seconds, requires = "group")]
     pub(crate) watch: Duration,
 
@@ -52,7 +54,7 @@ pub(crate) struct DoctorArgs {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = millis)]
     pub(crate) timeout: Duration,
 
-    /// Format of the output
+    /// Output format
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 

@@ -10,12 +10,12 @@ use crate::{error::CommandError, output::stdout};
 
 #[derive(Debug, Args)]
 pub(crate) struct IdArgs {
-    /// The ids, as `rmq produce --output json` and the log of a broker have them
+    /// Message ids, as printed by `rmq produce --output json` or in a broker's log
     #[arg(value_name = "ID", required = true)]
     pub(crate) ids: Vec<String>,
 }
 
-/// Prints what each message id says.
+/// Decodes each message id and prints its contents.
 pub(crate) fn run(args: &IdArgs) -> Result<ExitCode, CommandError> {
     let lines =
         args.ids.iter().map(|id| line(unquote(id), SystemTime::now())).collect::<Result<String, _>>()?;
@@ -24,7 +24,7 @@ pub(crate) fn run(args: &IdArgs) -> Result<ExitCode, CommandError> {
 }
 
 fn line(id: &str, now: SystemTime) -> Result<String, CommandError> {
-    // An id of a client is almost never a valid one of a broker.
+    // Try the broker's format first: a client-generated id almost never parses as an offset id.
     if let Ok(OffsetMessageId { store_host, log_offset, .. }) = id.parse() {
         return Ok(format!("{id}: stored by the broker at {store_host}, at {log_offset} in its log\n"));
     }

@@ -25,12 +25,14 @@ pub(crate) struct OffsetsArgs {
     #[arg(short, long, value_name = "NAME", conflicts_with = "at")]
     pub(crate) group: Option<String>,
 
-    /// The offset to print: `earliest`, `latest`, or that of the first message stored at a time or later. A time is such as 2026-05-01T12:00:00+08:00, "2026-05-01 12:00" or 20260501120000
-    /// (both local), -1h, or seconds or milliseconds since 1970
+    /// The offset to print: `earliest`, `latest`, or a time
+    ///
+    /// A time selects the first message stored at or after it. Examples: 2026-05-01T12:00:00+08:00,
+    /// "2026-05-01 12:00" or 20260501120000 (both local time), -1h, or Unix time in seconds or milliseconds.
     #[arg(long, value_name = "TIME", default_value = "latest")]
     pub(crate) at: OffsetPoint,
 
-    /// Format of the output: text is a table, json has one object per queue and line
+    /// Output format: text prints a table; json prints one queue per line
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 
@@ -127,7 +129,7 @@ struct QueueReport {
     queue_id: u32,
     #[serde(flatten)]
     values: QueueValues,
-    /// How far the request was at the timeout.
+    /// The stage that the request had reached when it timed out.
     #[serde(skip_serializing_if = "Option::is_none")]
     stage: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -171,7 +173,7 @@ async fn of_group(
     group: &str,
     queues: Vec<MessageQueue>,
 ) -> Result<OffsetsReport, CommandError> {
-    // At the same time, so that a queue without a response takes the time of one request.
+    // Read both concurrently, so that an unresponsive queue costs one timeout rather than two.
     let (committed, latest) = tokio::join!(offsets.committed(group, queues.clone()), offsets.latest(queues));
     if let Some((_, Err(error @ OffsetError::InvalidGroup))) = committed.iter().next() {
         return Err(CommandError::usage(error));

@@ -76,7 +76,8 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     };
     let printer = Printer::new(args.output, worker.input.len(), log);
     let is_one_queue = args.sharding_key.is_some() || args.queue.is_some();
-    // Brokers handle the requests of a connection in several threads, and a repeated request is overtaken.
+    // Order needs one send at a time: brokers process a connection's requests on several threads, and later
+    // sends overtake a retry.
     let concurrency = args.sending.concurrency;
     if is_one_queue && (concurrency > 1 || args.sending.oneway) && worker.input.len() != Some(1) {
         printer.remark("messages may be stored out of order with --oneway, or --concurrency above 1");
@@ -96,7 +97,7 @@ struct ProduceRun {
     worker: Arc<Worker>,
     tasks: JoinSet<io::Result<()>>,
     printer: Printer,
-    /// None while further sends are started. Those in flight always end on their own.
+    /// Set once no new sends are started. Sends in flight always run to completion.
     stopped: Option<StopReason>,
 }
 
@@ -237,7 +238,7 @@ impl ProduceRun {
     }
 }
 
-/// The limit of the client's shutdown. No send is in flight then; only the brokers are notified.
+/// The shutdown timeout. No send is in flight by then, so shutdown only has to notify the brokers.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long lines of the report are buffered at most.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);

@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct RecallArgs {
-    /// The recall_handle that `rmq produce --delay SECONDS --output json` has printed for the message
+    /// The message's recall_handle, as printed by `rmq produce --delay SECONDS --output json`
     #[arg(value_name = "HANDLE")]
     pub(crate) handle: String,
 

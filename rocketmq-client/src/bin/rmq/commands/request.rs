@@ -18,11 +18,11 @@ pub(crate) struct RequestArgs {
     #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// The text of the request
+    /// The request body
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) body: String,
 
-    /// Tag, by which consumers filter
+    /// Tag for consumers to filter by
     #[arg(long, value_name = "TAG")]
     pub(crate) tag: Option<String>,
 

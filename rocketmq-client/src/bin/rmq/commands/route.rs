@@ -24,7 +24,7 @@ pub(crate) struct RouteArgs {
     #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Format of the output: text is a table, json is one object
+    /// Output format: text prints a table; json prints one object
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 
@@ -75,7 +75,7 @@ fn text(brokers: &[TopicBroker], elapsed: Duration) -> String {
 #[derive(Serialize)]
 struct RouteReport<'a> {
     topic: &'a str,
-    /// The time until the response of the name server, with the connection.
+    /// The name server's response time, including the time to connect.
     elapsed_us: u64,
     brokers: Vec<BrokerReport<'a>>,
 }

@@ -100,7 +100,7 @@ fn report_update(topic: &str, outcomes: &[BrokerOutcome<TopicUpdate>]) -> Result
     require_all(outcomes)
 }
 
-/// With the names of the arguments.
+/// The settings, spelled as on the command line.
 fn settings(settings: TopicSettings) -> Value {
     let permission = match settings.permission {
         Some(TopicPermission::ReadWrite) => "read-write",

@@ -1,4 +1,4 @@
-//! The keys of the access control.
+//! Credentials for access control.
 
 use std::{
     env, fs,
@@ -12,25 +12,26 @@ use crate::error::CommandError;
 
 #[derive(Debug, Args)]
 pub(crate) struct AccessArgs {
-    /// Access key; the secret key is in --secret-key-file, or in the environment variable RMQ_SECRET_KEY
+    /// Access key. The secret key is read from --secret-key-file, or from the RMQ_SECRET_KEY environment
+    /// variable
     #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) access_key: Option<String>,
 
-    /// File with the secret key for --access-key or --config; white space around it is ignored
+    /// File containing the secret key for --access-key or --config; surrounding whitespace is ignored
     // Otherwise clap would quote a secret that begins with a hyphen as an unknown option.
     #[arg(long, value_name = "PATH", allow_hyphen_values = true)]
     pub(crate) secret_key_file: Option<PathBuf>,
 
-    /// Namespace of the topics and groups; all names are then given and printed without it [default: the instance of a
-    /// name server such as MQ_INST_1_a.example.com:80]
+    /// Namespace for topics and groups; names are then given and printed without the prefix [default: the
+    /// instance id in a name server address such as MQ_INST_1_a.example.com:80]
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
 
-    /// Namespace that is sent in the header of each request, as namespaceV2 of Java clients is
+    /// Namespace to send in each request header, like the Java client's namespaceV2
     #[arg(long, value_name = "NAME")]
     pub(crate) namespace_v2: Option<String>,
 
-    /// Name in the id under which brokers list this client [default: the id of the process]
+    /// Instance name in the client id that brokers list [default: the process id]
     #[arg(long, value_name = "NAME")]
     pub(crate) instance_name: Option<String>,
 }

@@ -15,7 +15,7 @@ use crate::{input::values, output::OutputFormat};
 /// The arguments that the commands for clusters and groups share.
 #[derive(Debug, Args)]
 pub(crate) struct AdminArgs {
-    /// Format of the output: text has tables, json has one object per line
+    /// Output format: text prints tables; json prints one object per line
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 
@@ -26,7 +26,7 @@ pub(crate) struct AdminArgs {
 /// The brokers at which a command changes something.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerSelectionArgs {
-    /// Only at these brokers, separated by commas
+    /// Applies only to these brokers, separated by commas
     #[arg(
         long,
         visible_alias = "broker",
@@ -36,7 +36,7 @@ pub(crate) struct BrokerSelectionArgs {
     )]
     brokers: Vec<String>,
 
-    /// Only at the brokers of this cluster
+    /// Applies only to the brokers in this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
 }
@@ -54,7 +54,7 @@ impl BrokerSelectionArgs {
 /// The arguments of subcommands that ask a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct ClientArgs {
-    /// Timeout for all requests together: milliseconds, or with a unit such as 3s
+    /// Total timeout for all requests: milliseconds, or a duration such as 3s
     #[arg(long, value_name = "MS", default_value = "5000", value_parser = values::millis)]
     timeout: Duration,
 
@@ -90,8 +90,8 @@ impl ClientArgs {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct NameServerArgs {
-    /// Name servers: host:port or http://host:port, several separated by commas or semicolons; may be repeated [default: those of
-    /// --config, or else in the environment variable NAMESRV_ADDR]
+    /// Name servers as host:port or http://host:port, separated by commas or semicolons; may be repeated
+    /// [default: from --config, or else the NAMESRV_ADDR environment variable]
     #[arg(short, long, value_name = "ADDRESSES")]
     pub(crate) namesrv: Vec<NamesrvPeers>,
 

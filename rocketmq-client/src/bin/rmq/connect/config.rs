@@ -27,15 +27,15 @@ use crate::{error::CommandError, output::stderr};
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
-    /// Reads the connection from the settings of a service: a .toml, .yaml or .json file of up to 1 MiB with
-    /// the keys of ClientConfig. The other options win over it, and ${NAME} stands for an environment
+    /// Reads connection settings from a service's configuration: a .toml, .yaml or .json file of up to 1 MiB
+    /// with ClientConfig keys. Other options override the file, and ${NAME} expands to an environment
     /// variable
     // Otherwise clap would quote a YAML text in place of a path as an unknown option.
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     pub(super) config: Option<PathBuf>,
 
-    /// The section of --config, such as app.rocketmq; `.` is the whole file [default: the one with `namesrv`
-    /// or `namesrv_url`, or else the one that has only keys of ClientConfig]
+    /// The section of the --config file to use, such as app.rocketmq; `.` is the top level [default: the
+    /// section with `namesrv` or `namesrv_url`, or else the section that contains only ClientConfig keys]
     #[arg(long, value_name = "KEYS", requires = "config")]
     pub(super) config_section: Option<String>,
 }
@@ -52,8 +52,8 @@ pub(super) fn read(
         if path.exists() { Excerpt::text(path.display()).to_string() } else { "the file of --config".into() };
     let invalid = |reason: String| CommandError::usage(format_args!("{name}: {reason}"));
     let mut section = find_section(path, args.config_section.as_deref()).map_err(invalid)?;
-    // With the service's name, brokers would take this program for the service. Its traces are not the
-    // operator's either.
+    // With the service's instance name, brokers would mistake `rmq` for the service. Nor should `rmq` write
+    // to the service's trace topic.
     for key in replaced.iter().chain(&["instance_name", "trace_topic"]) {
         section.table.remove(*key);
     }
@@ -69,8 +69,8 @@ pub(super) fn read(
 /// The section `name` of the file, or else the one that looks like a client's.
 fn find_section(path: &Path, name: Option<&str>) -> Result<Section, String> {
     let text = file::read(path)?;
-    // By the text, since Spring also has files that we cannot parse: properties, and YAML with several
-    // documents.
+    // Detect Spring by searching the text, because we cannot parse all of its formats: properties files and
+    // multi-document YAML.
     let mut lines = text.lines().filter_map(|line| line.split('#').next());
     let is_spring = lines.any(|line| SPRING_NAME_SERVERS.iter().any(|key| line.contains(key)));
     let file = match file::parse(path, &text) {

@@ -9,10 +9,11 @@ use crate::error::CommandError;
 
 #[derive(Debug, Args)]
 pub(crate) struct NetworkArgs {
-    /// Connects to REACHABLE where a broker announces ANNOUNCED, as brokers in containers do; may be repeated
+    /// Connects to REACHABLE instead of the address that a broker announces, for example from inside a
+    /// container; may be repeated
     ///
-    /// Both are host:port, or both are hosts without a port for all ports of a host. `rmq route` prints the announced addresses. Name servers are
-    /// not affected.
+    /// Give both as host:port, or both as a host alone to map all its ports. `rmq route` prints the announced
+    /// addresses. Name server addresses are not mapped.
     #[arg(long, value_name = "ANNOUNCED=REACHABLE")]
     pub(crate) map: Vec<String>,
 

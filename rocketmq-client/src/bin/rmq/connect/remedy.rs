@@ -1,9 +1,9 @@
-//! The commands that a report suggests go to the cluster that the report is about.
+//! Makes the commands that a report suggests target the same cluster as the report.
 
+use rocketmq_client::cli_bridge::map_commands;
 use rocketmq_transport::Excerpt;
 
 use super::args::ConnectArgs;
-use crate::placeholders::map_commands;
 
 impl ConnectArgs {
     /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and URLs are left out, since people

@@ -14,25 +14,25 @@ pub(crate) struct TlsArgs {
     #[arg(long)]
     pub(crate) tls: bool,
 
-    /// File with the root certificates (PEM) that have issued those of the brokers [default: those of the system]
+    /// PEM file with the root certificates used to verify servers [default: the system's root certificates]
     #[arg(long, value_name = "FILE", conflicts_with = "tls_accept_any_certificate")]
     pub(crate) tls_ca: Option<PathBuf>,
 
-    /// File with the certificate (PEM) of this client, for brokers that require one
+    /// PEM file with the client certificate, for brokers that require one
     // Without `allow_hyphen_values`, clap would quote a PEM text in place of a path as an unknown option.
     #[arg(long, value_name = "FILE", requires = "tls_key", allow_hyphen_values = true)]
     pub(crate) tls_cert: Option<PathBuf>,
 
-    /// File with the private key (PEM) for --tls-cert, without a password
+    /// PEM file with the unencrypted private key for --tls-cert
     #[arg(long, value_name = "FILE", requires = "tls_cert", allow_hyphen_values = true)]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Name that the certificates of all name servers and brokers must have [default: the host of each address]
+    /// Name expected in the certificates of all name servers and brokers [default: the host of each address]
     #[arg(long, value_name = "NAME", conflicts_with = "tls_accept_any_certificate")]
     pub(crate) tls_server_name: Option<String>,
 
-    /// Accepts every certificate, also one that a broker has made itself. For tests only: others on the network can
-    /// then read and change the messages
+    /// Accepts any certificate, including self-signed ones. For testing only: others on the network can then
+    /// read and alter messages
     #[arg(long)]
     pub(crate) tls_accept_any_certificate: bool,
 }

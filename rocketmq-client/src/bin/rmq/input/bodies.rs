@@ -32,8 +32,9 @@ pub(crate) struct ContentArgs {
 
     /// Sends each line of a file as one message; `-` is standard input
     ///
-    /// Line ends (LF or CRLF), empty lines and a byte order mark are not sent, and UTF-16 with such a mark is sent as
-    /// UTF-8; see --raw. Other bytes need not be UTF-8. A line longer than 4 MiB counts as a failed message.
+    /// Line endings (LF or CRLF), empty lines and a byte order mark are stripped, and UTF-16 with a byte
+    /// order mark is converted to UTF-8; --raw turns this off. Other input need not be valid UTF-8. A line
+    /// longer than 4 MiB counts as a failed message.
     #[arg(long, value_name = "PATH")]
     pub(crate) file: Option<PathBuf>,
 }

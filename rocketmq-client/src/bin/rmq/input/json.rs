@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 use super::values;
 use crate::output::stderr;
 
-/// Warns once about each name that has no effect, and about [`MAX_WARNINGS`] at most.
+/// Warns once about each ignored field, up to [`MAX_WARNINGS`] fields.
 #[derive(Default)]
 pub(super) struct IgnoredMembers(BTreeSet<String>);
 
@@ -151,7 +151,8 @@ pub(super) fn message(
     Ok(Some(InputMessage { message, queue }))
 }
 
-/// Whoever writes a property by hand means it. So each one that a copy leaves out is set, or else reported.
+/// Sets the properties that copying a message would drop, or warns about them: in hand-written input, every
+/// property is intentional.
 fn set_remaining(
     message: &mut Message,
     properties: BTreeMap<String, String>,

@@ -28,7 +28,7 @@ pub(crate) enum InputLine {
     },
 }
 
-/// How a line has a body.
+/// How a line encodes a message body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LineFormat {
     /// Every byte but the line feed.
@@ -117,12 +117,12 @@ fn warn_of_other_format(first: &[u8]) {
 }
 
 impl LineFormat {
-    /// The length of a line that has the longest body.
+    /// The maximum line length, which allows for the largest body in this encoding.
     const fn longest(&self) -> u64 {
         let encoded = match self {
             Self::Raw | Self::Text | Self::Unspecified => LONGEST,
             Self::Base64 => LONGEST.div_ceil(3) * 4,
-            // The length of an escape.
+            // A JSON escape takes up to six bytes per body byte.
             Self::Json { .. } => LONGEST * 6,
         };
         encoded + LINE_OVERHEAD

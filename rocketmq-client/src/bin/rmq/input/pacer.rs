@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// Spaces events evenly. Time that a stall has cost is not made up by a burst.
+/// Spaces events evenly, without a burst to catch up after a stall.
 #[derive(Debug)]
 pub(super) struct Pacer {
     period: Duration,
@@ -27,7 +27,8 @@ impl Pacer {
     }
 }
 
-/// The lag that is made up. Timers are coarser than the period of a high rate: about 16 ms on Windows.
+/// The largest delay that the pacer catches up on. Timers are coarser than the period of a high rate: about
+/// 16 ms on Windows.
 const MAX_LAG: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

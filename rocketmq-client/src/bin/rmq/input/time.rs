@@ -39,7 +39,7 @@ impl FromStr for OffsetPoint {
     }
 }
 
-/// The instant that `text` was taken for, in local time and in UTC. None if `text` leaves no doubt.
+/// Shows how `text` was interpreted, in UTC and local time. Returns `None` if `text` is unambiguous.
 pub(crate) fn echo(text: &str, time: SystemTime) -> Option<String> {
     let is_millis = text == "0" || (text.len() == 13 && is_digits(text));
     if is_millis || humantime::parse_rfc3339(text).is_ok() {

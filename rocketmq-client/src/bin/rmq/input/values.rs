@@ -23,7 +23,7 @@ pub(crate) fn seconds_or_zero(text: &str) -> Result<Duration, &'static str> {
 
 /// A duration with units.
 pub(super) fn duration(text: &str) -> Option<Duration> {
-    // It stands for months in some programs and for minutes in others.
+    // Reject `M`: it means months in some programs and minutes in others.
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
         return None;
     }

@@ -58,7 +58,7 @@ pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog,
     Ok(StderrLog::On)
 }
 
-/// These warnings come from calls that succeed, so no report has them.
+/// Enables the warnings that come from successful calls, which no report would otherwise show.
 fn print_warnings_without_an_error() {
     let log =
         tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false).event_format(Remark);
@@ -96,17 +96,18 @@ fn directives(verbose: u8, variable: &str) -> Option<String> {
 
 /// The text of `rmq --help` about the log, in lines that fit a terminal of 100 columns.
 pub(crate) const HELP: &str = "\
-The environment variable RUST_LOG sets levels by target and has priority: -v is for the
-targets that it does not name. For example
+The RUST_LOG environment variable sets log levels by target, and takes precedence: -v
+applies only to the targets that it does not name. For example:
 `RUST_LOG=rocketmq::request=warn,rocketmq_transport=debug`.
 
 Targets:
-  rocketmq::request   each failed request: where it stopped, where the time went, what
-                      the broker may have (warn)
+  rocketmq::request   failed requests: the stage, the time spent, and whether the broker
+                      may have the message (warn); similar failures are aggregated
   rocketmq::compatibility
-                      what an old broker does differently (warn); printed without a log, too
+                      limitations of old brokers (warn); printed even with logging off
   rocketmq::offset_file
-                      a file of --broadcast that does not fit the route (warn); likewise
+                      a --broadcast file that does not match the route (warn); printed
+                      even with logging off
   rocketmq::span      the spans of sends and other operations, and their attempts (debug)
   rocketmq_transport  connections: dialled, retired, closed (info), late responses
                       (debug), unsolicited responses (warn); the embedded broker's too

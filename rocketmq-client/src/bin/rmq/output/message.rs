@@ -1,15 +1,12 @@
-//! A message as it is written.
+//! Formats received messages for output.
 
 use std::{collections::BTreeMap, time::SystemTime};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use rocketmq_client::ReceivedMessage;
+use rocketmq_client::{ReceivedMessage, cli_bridge::json};
 use serde::Serialize;
 
-use super::{
-    format::{BodyFormat, OutputFormat},
-    json,
-};
+use super::format::{BodyFormat, OutputFormat};
 
 /// The format of the output.
 #[derive(Clone, Copy, Debug)]

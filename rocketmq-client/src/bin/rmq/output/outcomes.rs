@@ -2,12 +2,12 @@
 
 use std::slice;
 
-use rocketmq_client::{AdminError, BrokerOutcome};
+use rocketmq_client::{AdminError, BrokerOutcome, cli_bridge::json};
 use rocketmq_transport::{Certainty, Excerpt};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{format::OutputFormat, json, stdout};
+use super::{format::OutputFormat, stdout};
 use crate::error::CommandError;
 
 /// The brokers that have succeeded, with their results.
@@ -20,7 +20,7 @@ pub(crate) fn require_all<T>(outcomes: &[BrokerOutcome<T>]) -> Result<(), Comman
     require_none(outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err()))
 }
 
-/// The same for what is read before a change.
+/// Like [`require_all`], for the reads that precede a change.
 pub(crate) fn require_plan<T>(outcomes: &[BrokerOutcome<T>]) -> Result<(), CommandError> {
     require_all(outcomes).map_err(|error| match error {
         CommandError::Failed(reason) => CommandError::Failed(format!("nothing was changed: {reason}")),
@@ -55,7 +55,7 @@ pub(crate) fn print_changes<T>(
     stdout::print(&outcomes.iter().flat_map(line).collect::<Vec<_>>())
 }
 
-/// Prints a line per broker about an update of `name`, with the settings that `settings` has from before and after it.
+/// Prints a line per broker about an update of `name`. `settings` extracts the old and new settings.
 pub(crate) fn print_updates<T>(
     outcomes: &[BrokerOutcome<T>],
     name: &str,

@@ -7,7 +7,8 @@ use crate::error::CommandError;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct ConfirmArgs {
-    /// Carries out the plan. Without it, the plan is printed, nothing is changed, and the exit code is 1
+    /// Applies the plan. Without this flag, the command prints the plan, changes nothing and exits with code
+    /// 1
     #[arg(long, short = 'y')]
     pub(crate) yes: bool,
 }

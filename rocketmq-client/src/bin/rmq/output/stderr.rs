@@ -20,7 +20,7 @@ pub(crate) fn warn_of_unread_queues(broker: &TopicBroker) {
     }
 }
 
-/// Warns about each name server that has no part in `listing`.
+/// Warns about each name server that failed to contribute to `listing`.
 pub(crate) fn warn_if_partial<T>(listing: &Listing<T>) {
     for failure in &listing.failures {
         print(&format!("warning: the list may be incomplete: name server {failure}"));

@@ -7,7 +7,7 @@ use std::{
 
 use crate::error::CommandError;
 
-/// Writes `text`. A reader that has closed the pipe, as `head` does, is no error.
+/// Writes `text`. A pipe closed by its reader, such as `head`, is not an error.
 pub(crate) fn print(text: &[u8]) -> Result<(), CommandError> {
     match write(text) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -17,7 +17,7 @@ pub(crate) fn print(text: &[u8]) -> Result<(), CommandError> {
     }
 }
 
-/// Writes `bytes` and waits until they are accepted. A pipe or a file gets them unchanged, and a terminal gets none that control it.
+/// Writes and flushes `bytes`. Control characters are escaped for a terminal, but not for a pipe or a file.
 pub(crate) fn write(bytes: &[u8]) -> io::Result<()> {
     static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
     let mut out = io::stdout().lock();
@@ -25,8 +25,7 @@ pub(crate) fn write(bytes: &[u8]) -> io::Result<()> {
     out.flush()
 }
 
-/// Escapes invalid UTF-8, control characters but line feeds and tabs, and the characters that reverse the direction of text.
-/// Clears the screen, if the output is one.
+/// Clears the screen if standard output is a terminal.
 pub(crate) fn clear_terminal() {
     let mut out = io::stdout().lock();
     if out.is_terminal() {
@@ -35,6 +34,7 @@ pub(crate) fn clear_terminal() {
     }
 }
 
+/// Escapes invalid UTF-8, bidirectional overrides, and control characters other than line feeds and tabs.
 fn printable(bytes: &[u8]) -> String {
     let is_safe = |c: char| {
         matches!(c, '\n' | '\t')

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 use rocketmq_transport::{Excerpt, fault::Fault};
 
-/// `[at=SERVER,]FAULT`: a fault and its servers. Without `at` it is for every broker.
+/// `[at=SERVER,]FAULT`: a fault and where to inject it. Without `at`, it applies to every broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FaultSpec {
     pub(crate) site: FaultSite,
@@ -40,34 +40,34 @@ fn site(server: &str) -> Result<FaultSite, String> {
 
 /// The text of `--help` about faults, in lines that fit a terminal of 100 columns.
 pub(crate) const HELP: &str = "\
-Adds a fault to servers: [at=SERVER,][code=N,][queue=N,][skip=N,][times=N,]FAULT; may be
+Injects a fault: [at=SERVER,][code=N,][queue=N,][skip=N,][times=N,]FAULT; may be
 repeated. For example `code=310,times=2,answer=2:busy`, `at=broker-1,queue=3,never`,
 `cut=out:100:rst`.
 
-SERVER is namesrv or broker-0, broker-1 and so on. Without it the fault is for every
-broker, and each broker counts on its own. A fault strikes requests (those with request
-code `code` and for queue `queue`, or all) or connections. It leaves out the first `skip`
-of them, and then strikes `times` of them, or all. Each request has at most one fault:
-the first that applies.
+SERVER is namesrv, or broker-0, broker-1 and so on. Without it, the fault applies to every
+broker, and each broker counts separately. A fault affects either requests or connections.
+`code` and `queue` restrict it to requests with that request code and queue id. It spares
+the first `skip` matches, and then affects the next `times` (by default, all of them). If
+several faults match a request, only the first applies.
 
-Faults of requests:
+Request faults:
   delay=MS               handled at once, answered MS later
   never                  handled, never answered
   ignore                 neither handled nor answered
   twice                  answered twice
-  opaque=unknown         answered with an opaque that no request has
+  opaque=unknown         answered with an unknown opaque (request id)
   opaque=foreign         answered with the opaque of a request on another connection
   answer=CODE[:REMARK]   not handled, answered with this; REMARK is the rest of the text
   garbage[=BYTES]        handled, answered with bytes that are not a frame [default: 64]
 
-Faults of connections:
+Connection faults:
   connect=slow:MS        nothing is read for the first MS
   connect=refuse         connections are refused; without skip and times
   stop-reading[=BYTES]   nothing is read after the first BYTES [default: 0]
-  cut=in:BYTES:HOW       ended after BYTES from the client
-  cut=out:BYTES:HOW      ended after BYTES to the client
+  cut=in:BYTES:HOW       closed after BYTES from the client
+  cut=out:BYTES:HOW      closed after BYTES to the client
 
-HOW is fin, rst, or half: the server ends its own direction and still reads.";
+HOW is fin, rst, or half: the server stops writing but keeps reading.";
 
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,4 @@
-//! The end of an ack as it is written.
+//! The output of `--report-acks`.
 
 use std::{io, time::Duration};
 
@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::output::{json, stdout};
 
-/// Writes the ends of acks to standard output.
+/// Prints the result of each ack to standard output.
 #[derive(Clone, Debug)]
 pub(super) struct AckWriter {
     pub(super) interrupt: CancellationToken,
 }
 
-/// The end of an ack in JSON output.
+/// The result of an ack in JSON output.
 #[derive(Serialize)]
 struct AckObject<'a> {
     msg_id: &'a str,
@@ -28,7 +28,8 @@ struct AckObject<'a> {
 }
 
 impl AckWriter {
-    /// Writes how the ack of a message has ended. After an interrupt, a reader that does not read is waited for no longer than [`LAST_WRITE`].
+    /// Prints the result of an ack. After an interrupt, waits at most [`LAST_WRITE`] for a blocked standard
+    /// output.
     pub(super) async fn write(self, delivery: &Delivery, acked: &Result<(), SettleError>) -> io::Result<()> {
         let line = json::line(&AckObject {
             msg_id: delivery.message_id(),

@@ -16,16 +16,16 @@ pub(crate) struct ConsumeArgs {
     #[arg(short, long = "topic", value_name = "NAME", required = true)]
     pub(crate) topics: Vec<String>,
 
-    /// The consumer group, whose consumers share the messages of the topic
+    /// The consumer group
     #[arg(short, long, value_name = "NAME")]
     pub(crate) group: String,
 
-    /// Ends after this many messages
+    /// Stops after this many messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) count: Option<u64>,
 
-    /// Ends after this many seconds, or a time such as 2m, without a message, once each broker has confirmed that it has none. That can take up to 12
-    /// more seconds
+    /// Stops when no message has arrived for this long (seconds, or a duration such as 2m) and every broker
+    /// has confirmed that none is left. The confirmation can take up to 12 more seconds
     #[arg(long, value_name = "SECONDS", value_parser = values::seconds)]
     idle_timeout: Option<Duration>,
 
@@ -33,10 +33,18 @@ pub(crate) struct ConsumeArgs {
     #[arg(long)]
     pub(crate) wait_for_topic: bool,
 
-    /// How messages are received. In pop mode the consumers of the group share the messages, and brokers need version
-    /// 5.0 and no proxy. In pull mode each consumer receives all messages, and the group keeps an offset for each queue. In
-    /// group mode the members divide the queues, as Java's push consumers do, and all need the same topics and filter.
-    /// Without this option, a group that is known to pull is refused, since POP would take messages from it
+    /// How to receive messages
+    ///
+    /// pop: the group's consumers share the messages. Requires RocketMQ 5.0 or later, and does not work
+    /// through the proxy.
+    ///
+    /// pull: each consumer receives all messages, and the group stores an offset per queue.
+    ///
+    /// group: the queues are divided among the members, as with Java's push consumer. All members must use
+    /// the same topics and filter.
+    ///
+    /// If this option is omitted, rmq refuses a group that is known to use pull or group consumers, because
+    /// POP would take messages away from them.
     #[arg(long, value_enum, default_value_t = ModeArg::Pop)]
     pub(crate) mode: ModeArg,
 
@@ -44,18 +52,24 @@ pub(crate) struct ConsumeArgs {
     #[arg(skip)]
     pub(crate) is_mode_explicit: bool,
 
-    /// In group mode, locks the queues and writes each in its order, as Java's orderly listeners do
+    /// In group mode, locks the queues and prints each queue's messages in order, like Java's orderly
+    /// listener
     #[arg(long)]
     pub(crate) ordered: bool,
 
-    /// In group mode, receives all messages instead of a share, and keeps the offsets in this file. Each member needs its own
+    /// In group mode, receives all messages instead of a share, and stores the offsets in this file. Each
+    /// member needs its own file
     #[arg(long, value_name = "FILE")]
     pub(crate) broadcast: Option<PathBuf>,
 
-    /// Where the group begins if it has not consumed the topic before: `earliest`, `latest`, or, except in pop mode, the first
-    /// message stored at a time or later. A time is such as 2026-05-01T12:00:00+08:00, "2026-05-01 12:00" or 20260501120000
-    /// (both local), -1h, or seconds or milliseconds since 1970.
-    /// With `latest`, a new topic begins with its first message, except in pull mode and with --broadcast
+    /// Where to start if the group has not consumed the topic before: `earliest`, `latest`, or a time (not in
+    /// pop mode)
+    ///
+    /// A time selects the first message stored at or after it. Examples: 2026-05-01T12:00:00+08:00,
+    /// "2026-05-01 12:00" or 20260501120000 (both local time), -1h, or Unix time in seconds or milliseconds.
+    ///
+    /// With `latest`, a new topic is still read from its first message, except in pull mode and with
+    /// --broadcast.
     #[arg(long, value_name = "TIME", default_value = "latest")]
     pub(crate) from: OffsetPoint,
 
@@ -63,35 +77,38 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "TAGS")]
     pub(crate) filter: Option<String>,
 
-    /// Receives only messages whose properties match this expression of SQL92, such as "colour = 'red' AND weight > 5.0".
-    /// With --mode group or pull, brokers need the setting enablePropertyFilter=true
+    /// Receives only messages whose properties match this SQL92 expression, such as "colour = 'red' AND
+    /// weight > 5.0". In group and pull mode, the brokers must have enablePropertyFilter=true
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
     pub(crate) sql: Option<String>,
 
-    /// The maximum length of a compressed body after its decompression. A longer message cannot be read: it gets a line on standard
-    /// error, and is skipped in pull and group mode, where the exit code is then 1
+    /// Maximum size of a compressed body after decompression. A larger message is reported on standard error
+    /// as unreadable. In pull and group mode it is then skipped, and the exit code is 1
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20, value_parser = values::bytes)]
     pub(crate) max_body_bytes: usize,
 
-    /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
-    /// not acked are delivered again, and moved to the topic %DLQ%GROUP after 16 deliveries. In pull and group mode
-    /// the offsets of acked messages are committed every second and at the end. In pull mode, `none` leaves the position of
-    /// the group as it is. Group mode does not allow `none`
+    /// When to acknowledge messages: each as soon as it is printed, in batches of 32, or never
+    ///
+    /// Unacknowledged messages are redelivered, and move to the dead-letter queue %DLQ%GROUP after 16
+    /// deliveries. In pull and group mode, offsets are committed every second and on exit. `none` leaves the
+    /// group's offsets unchanged in pull mode, and is not allowed in group mode.
     #[arg(long, value_enum, default_value_t = AckArg::Each)]
     pub(crate) ack: AckArg,
 
-    /// Writes a JSON object when an ack has ended, after that of the message: with its msg_id and attempt, whether the broker has
-    /// confirmed the ack (acked), and otherwise whether it may have accepted it (certainty). Needs --output json
+    /// Prints a JSON object for each completed ack, after the message itself. Its fields are msg_id, attempt,
+    /// acked (whether the broker confirmed the ack) and, on failure, certainty (whether the ack may still
+    /// have taken effect). Requires --output json and pop mode
     #[arg(long)]
     pub(crate) report_acks: bool,
 
-    /// Format of bodies. In text output, base64 keeps a body with line feeds on one line. In JSON output, a body that is
-    /// not UTF-8 is always base64, and the name of a base64 member is body_base64
+    /// Body encoding. In text output, base64 keeps a multi-line body on one line. JSON output puts base64 in
+    /// the body_base64 field, and always uses it for a body that is not UTF-8
     #[arg(long, value_enum, default_value_t = BodyFormat::Text)]
     pub(crate) body: BodyFormat,
 
-    /// Format of the output: text has the body of each message and a line feed, json has one object per message and
-    /// line, with its properties, queue, offset, attempt and times. On a terminal, control characters are escaped
+    /// Output format: text prints each body followed by a line feed; json prints one object per line, with
+    /// the message's properties, queue, offset, attempt and timestamps. Control characters are escaped on a
+    /// terminal
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 
@@ -100,7 +117,7 @@ pub(crate) struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
-    /// Why the arguments do not fit together.
+    /// Describes the first conflict between the arguments, if there is one.
     pub(crate) fn conflict(&self) -> Option<&'static str> {
         let is_group = self.mode == ModeArg::Group;
         let conflicts = [

@@ -1,4 +1,4 @@
-//! Messages of the queues that a member of a group is assigned.
+//! `--mode group`: receives from the queues assigned to this group member.
 
 use std::num::NonZeroUsize;
 
@@ -59,7 +59,7 @@ impl MessageSource for GroupSource {
         self.acked += 1;
     }
 
-    /// The offset of its queue does not pass the message.
+    /// Releases the message, so that the committed offset does not advance past it.
     fn add_unwritten(&mut self, delivery: GroupDelivery) {
         delivery.release();
     }

@@ -1,17 +1,17 @@
-//! What the earlier use of a group means for this run. It is checked before the consumer changes any offset.
+//! Checks how the group was used before, ahead of any offset change by this run.
 
 use std::time::Duration;
 
-use rocketmq_client::{Client, MessageQueue};
+use rocketmq_client::{Client, MessageQueue, cli_bridge::fill_all};
 use rocketmq_transport::Excerpt;
 use tokio::time::timeout;
 
 use super::args::ConsumeArgs;
-use crate::{error::CommandError, input::time::OffsetPoint, output::stderr, placeholders::fill_all};
+use crate::{error::CommandError, input::time::OffsetPoint, output::stderr};
 
-/// Refuses to use POP by default in a group that pulls, and says where `--from` has no effect.
+/// Refuses to default to POP for a group that pulls, and notes the topics for which `--from` has no effect.
 ///
-/// A server that cannot be asked does not stop the run: the consumer reports it, and keeps trying.
+/// An unreachable server does not stop the run here: the consumer will report it and keep retrying.
 pub(super) async fn check(client: &Client, args: &ConsumeArgs) -> Result<(), CommandError> {
     let would_strand = async { !args.is_mode_explicit && is_known_to_pull(client, args).await };
     let (would_strand, _) = tokio::join!(would_strand, timeout(2 * TIMEOUT, note_used_topics(client, args)));
@@ -23,7 +23,8 @@ pub(super) async fn check(client: &Client, args: &ConsumeArgs) -> Result<(), Com
 
 async fn is_known_to_pull(client: &Client, args: &ConsumeArgs) -> bool {
     let admin = client.admin().timeout(TIMEOUT);
-    // Only group consumers commit in this topic. That outlasts them, and a consumer's rights can read it.
+    // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
+    // ordinary consumer permissions suffice to read them.
     let retry_topic = format!("%RETRY%{}", args.group);
     let (retry_offsets, described) =
         tokio::join!(committed(client, &args.group, &retry_topic), admin.describe_group(&args.group));
@@ -47,7 +48,7 @@ async fn note_used_topics(client: &Client, args: &ConsumeArgs) {
 
 /// The offsets of `group` in `topic` at the brokers that respond.
 async fn committed(client: &Client, group: &str, topic: &str) -> Vec<i64> {
-    // Unlike a lookup of `Offsets`, this one is not repeated or logged if the topic does not exist.
+    // Unlike `Offsets`, `Admin` neither retries nor logs the lookup of a missing topic.
     let route = client.admin().timeout(TIMEOUT).route(topic).await.unwrap_or_default();
     let queues = route.iter().filter(|broker| broker.master.is_some()).flat_map(|broker| {
         (0..broker.read_queues.min(MAX_QUEUES)).map(|id| MessageQueue::new(topic, &*broker.name, id))
@@ -65,7 +66,7 @@ const PULLS: &str = "this group has had consumers that pull, and they would miss
     To consume, choose --mode group or --mode pull, or --mode pop if the group has changed to POP";
 const CONTINUES: &str = "so it continues at its offsets and not at --from. \
     `rmq message read --topic TOPIC` prints earlier messages";
-/// The limit for each step, as in the other commands by default.
+/// The timeout of each step, equal to the default of the other commands.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The queues that are checked at each broker.
+/// The maximum number of queues checked per broker.
 const MAX_QUEUES: u32 = 64;

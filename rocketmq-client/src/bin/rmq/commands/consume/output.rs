@@ -1,4 +1,4 @@
-//! Writing lines to standard output in a thread, because a reader that does not read must not delay an interrupt.
+//! Writes to standard output on a blocking thread, so that a full pipe cannot delay an interrupt.
 
 use std::{
     io,
@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{error::CommandError, output::stdout};
 
-/// Lines that are being written. After its drop, no further write begins.
+/// A write of several lines in progress. Dropping it stops the thread before its next write.
 pub(super) struct LineWrite {
     thread: JoinHandle<io::Result<()>>,
     progress: Arc<Progress>,
@@ -41,7 +41,8 @@ impl LineWrite {
         self.progress.lines.load(Relaxed)
     }
 
-    /// Waits for a short time. Returns whether all lines were written; after that, or an error, it must not be called again. Cancel safe.
+    /// Waits briefly, and returns whether all lines are written. Must not be called again after it returns
+    /// `true` or an error. Cancel safe.
     pub(super) async fn wait(&mut self) -> Result<bool, CommandError> {
         let Ok(ended) = timeout(PROGRESS_INTERVAL, &mut self.thread).await else { return Ok(false) };
         let failure = |error: io::Error| match error.kind() {
@@ -76,7 +77,7 @@ fn write(mut lines: &[Vec<u8>], progress: &Progress) -> io::Result<()> {
     Ok(())
 }
 
-/// A pipe takes this many bytes whole or not at all, so it is known which lines its reader can have.
+/// Pipe writes up to this size are atomic, so we know exactly which lines the reader can have received.
 const ATOMIC_WRITE: usize = 4_096;
-/// How soon a line counts as written while later ones wait for the reader.
+/// How often progress is checked while the write is blocked, so that finished lines can be acked.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);

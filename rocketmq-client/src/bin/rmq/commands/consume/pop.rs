@@ -1,4 +1,4 @@
-//! Messages that the consumers of a group share.
+//! `--mode pop`: shares the topic's messages with the group's other consumers.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -74,11 +74,11 @@ impl MessageSource for PopSource {
     }
 
     async fn finish(self) -> impl SourceReport {
-        // First, so that a message that is returned is not delivered to this consumer again.
+        // Shut down first, so that the messages returned below are not redelivered to this consumer.
         let buffered = self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
         self.settlement.finish(buffered).await
     }
 }
 
-/// How long messages wait for others to be acked with.
+/// How long to wait for more messages before acking an incomplete batch.
 const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);

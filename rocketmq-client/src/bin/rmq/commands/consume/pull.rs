@@ -1,4 +1,4 @@
-//! Messages of all queues, from an offset on.
+//! `--mode pull`: receives from all queues of the topic.
 
 use std::{cell::RefCell, num::NonZeroUsize, rc::Rc};
 
@@ -16,9 +16,9 @@ use super::{
 use crate::{error::CommandError, output::stderr};
 
 pub(super) struct PullSource {
-    /// Shared with the watch of its status, since it may be replaced.
+    /// Shared with the status watch, which must see the replacement if there is one.
     consumer: Rc<RefCell<PullConsumer>>,
-    /// Replaces a read-only consumer whose pulls brokers refuse. It pulls as the group itself.
+    /// The fallback if brokers refuse the read-only consumer's pulls. It pulls under the group's own name.
     replacement: Option<PullConsumerBuilder>,
     /// Whether the offsets of written messages are committed.
     acks: bool,
@@ -75,19 +75,20 @@ impl MessageSource for PullSource {
         }
     }
 
-    /// The offset of its queue does not pass the message.
+    /// Leaves the message unacked, so that the committed offset does not advance past it.
     fn add_unwritten(&mut self, _: PulledMessage) {}
 
     async fn finish(self) -> impl SourceReport {
         let PullShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =
             self.consumer().shutdown(SHUTDOWN_TIMEOUT).await;
-        // Without acks, no offset was to be committed.
+        // With `--ack none`, uncommitted offsets are expected.
         let uncommitted = if self.acks { uncommitted } else { 0 };
         OffsetCounts { acked: self.acked, committed, uncommitted, unreadable, skipped, truncated }
     }
 }
 
-/// Whether brokers lack the group of a read-only consumer's pulls, or the user may not use it.
+/// Whether the group that read-only consumers pull as, `TOOLS_CONSUMER`, is missing or forbidden to this
+/// user.
 fn is_about_tools_group(error: &ReceiveError) -> bool {
     matches!(error, ReceiveError::NoSuchGroup { .. }) || error.to_string().contains("TOOLS_CONSUMER")
 }

@@ -34,7 +34,7 @@ pub(super) fn warn_of_unreadable(error: &CorruptMessage, consequence: &str) {
     stderr::print(&format!("warning: {}{remedy}; {consequence}", ErrorChain::new(error)));
 }
 
-/// How long a broker without messages holds a request. The end of a run waits for the last request.
+/// The long-poll time. It is short because exiting waits for the last poll.
 pub(super) const POLL_TIME: Duration = Duration::from_secs(1);
-/// The limit for returning the messages that were received in advance.
+/// The timeout for returning prefetched messages.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

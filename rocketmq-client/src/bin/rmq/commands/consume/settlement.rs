@@ -1,4 +1,4 @@
-//! Acks, and the messages that are returned to their brokers at the end.
+//! Settles POP messages: acks them, or returns them to their brokers on exit.
 
 use std::{collections::VecDeque, fmt, io, time::Duration};
 
@@ -12,13 +12,13 @@ use crate::output::stderr;
 /// Acks messages while others are received, or keeps them until the end.
 pub(super) struct Settlement {
     mode: AckArg,
-    /// Set if the end of each ack is written.
+    /// Set by `--report-acks`.
     writer: Option<AckWriter>,
     /// The acks in flight.
     acks: JoinSet<AckEnd>,
-    /// Messages that are acked together.
+    /// Messages waiting to be acked as a batch.
     batch: VecDeque<Delivery>,
-    /// Messages that were not acked, and are still kept from other consumers.
+    /// Messages left unacked by `--ack none`, and still invisible to other consumers.
     kept: VecDeque<Delivery>,
     kept_bytes: usize,
     /// Messages that could not be written, which ends the run.
@@ -26,11 +26,11 @@ pub(super) struct Settlement {
     counts: SettlementCounts,
 }
 
-/// How an ack has ended.
+/// The result of an ack.
 struct AckEnd {
     /// Whether the broker has confirmed it.
     is_confirmed: bool,
-    /// Whether the line about it, if there is one, was written or its reader has closed the pipe.
+    /// False if printing the result failed for a reason other than a closed pipe.
     is_reported: bool,
 }
 
@@ -39,7 +39,7 @@ struct AckEnd {
 pub(super) struct SettlementCounts {
     acked: u64,
     returned: u64,
-    /// Messages that come again only after their invisible time.
+    /// Messages that will not be redelivered until their invisible time expires.
     unreturned: u64,
     /// Acks that were not confirmed.
     failed: u64,
@@ -75,17 +75,18 @@ impl Settlement {
         }
     }
 
-    /// Adds a message that nobody has seen. Its return is no failure.
+    /// Adds a message that was never printed. It is released on exit, which does not count as a failed
+    /// attempt.
     pub(super) fn add_unwritten(&mut self, delivery: Delivery) {
         self.unwritten.push(delivery);
     }
 
-    /// Whether messages wait for others to be acked with.
+    /// Whether any messages are waiting for a batch ack.
     pub(super) fn has_batch(&self) -> bool {
         !self.batch.is_empty()
     }
 
-    /// Acks the messages that wait for others. Cancel safe: a message leaves the batch when its ack begins.
+    /// Acks the pending batch. Cancel safe: a message is removed from the batch only when its ack starts.
     pub(super) async fn ack_batch(&mut self) {
         while self.has_batch() {
             if self.acks.len() >= MAX_ACKS {
@@ -120,8 +121,8 @@ impl Settlement {
         });
     }
 
-    /// Keeps a message that is returned at the end. The oldest ones are dropped when they are delivered again anyway, or
-    /// take too much memory.
+    /// Keeps a message, to return it on exit. The oldest messages are dropped once their invisible time has
+    /// expired, or to stay within the memory limit.
     fn keep(&mut self, delivery: Delivery) {
         self.kept_bytes += cost(&delivery);
         self.kept.push_back(delivery);
@@ -134,7 +135,8 @@ impl Settlement {
         }
     }
 
-    /// Waits for the acks in flight, and returns the messages that were kept. `buffered` counts those that the consumer has returned.
+    /// Waits for the acks in flight, and returns the kept messages to their brokers. `buffered` counts the
+    /// prefetched messages that the consumer's shutdown handled.
     pub(super) async fn finish(mut self, buffered: ConsumerShutdownReport) -> SettlementCounts {
         self.counts.returned += buffered.returned;
         self.counts.unreturned += buffered.unreturned;
@@ -155,7 +157,7 @@ impl Settlement {
         self.counts
     }
 
-    /// Waits for the end of an ack and counts it. Returns whether there was one.
+    /// Waits for an ack to complete, and counts it. Returns false if none is in flight.
     async fn next_ack(&mut self) -> bool {
         let Some(ended) = self.acks.join_next().await else { return false };
         let AckEnd { is_confirmed, is_reported } =
@@ -200,5 +202,5 @@ const MAX_ACKS: usize = 1_024;
 const BATCH: usize = 32;
 /// The memory for messages that are kept until the end.
 const MAX_KEPT_BYTES: usize = 64 << 20;
-/// How long after its return a message is delivered again.
+/// The redelivery delay of a returned message.
 const RETURN_DELAY: Duration = Duration::from_millis(1);

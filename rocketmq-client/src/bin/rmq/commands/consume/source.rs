@@ -1,4 +1,4 @@
-//! Where `rmq consume` has its messages from.
+//! The interface that the three modes of `rmq consume` share.
 
 use std::{fmt, num::NonZeroUsize, ops::Deref};
 
@@ -22,7 +22,7 @@ pub(super) trait MessageSource {
     /// Adds a message that could not be written.
     fn add_unwritten(&mut self, message: Self::Message);
 
-    /// Ends the consumer.
+    /// Shuts the consumer down.
     async fn finish(self) -> impl SourceReport;
 }
 

@@ -1,4 +1,4 @@
-//! Telling a topic without messages from one that cannot be read.
+//! Distinguishes an idle topic from an unreachable one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::{error::CommandError, output::stderr};
 /// Follows the status of a consumer.
 pub(super) struct StatusWatch {
     status: Box<dyn Fn() -> ConsumerStatus>,
-    /// What it means if a broker confirms nothing.
+    /// The explanation to print when a broker never confirms that it is idle.
     silence: &'static str,
 }
 
@@ -25,7 +25,8 @@ impl StatusWatch {
         Self { silence: "does not respond, or another member still has the lock of a queue there", ..self }
     }
 
-    /// Prints a line when a failure has lasted for [`WARN_AFTER`], and one when it has passed. Ends if there is no route after `route_timeout`.
+    /// Prints a line once a failure has lasted [`WARN_AFTER`], and another on recovery. Returns only if there
+    /// is still no route after `route_timeout`.
     pub(super) async fn report(&self, route_timeout: Option<Duration>) -> CommandError {
         let began = Instant::now();
         // When the warning about a peer is due. `None` once it is printed.
@@ -81,7 +82,7 @@ impl StatusWatch {
         }
     }
 
-    /// Fails if a peer cannot be asked at the moment.
+    /// Fails if the consumer currently cannot read from a broker or name server.
     pub(super) fn check(&self) -> Result<(), CommandError> {
         let errors: Vec<_> = (self.status)().errors().map(|error| error.to_string()).collect();
         if errors.is_empty() { Ok(()) } else { Err(unknown(&errors.join("; "))) }
@@ -98,9 +99,9 @@ fn unknown(reason: &str) -> CommandError {
 
 /// How often the status is read.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Shorter failures get no line.
+/// Shorter failures are not reported.
 const WARN_AFTER: Duration = Duration::from_millis(500);
-/// How long before the end of the idle time a response counts as a confirmation.
+/// A response still counts as confirmation if it arrived at most this long before the idle timeout.
 const MAX_AGE: Duration = Duration::from_secs(2);
 /// Longer than a request for messages takes to fail.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(12);

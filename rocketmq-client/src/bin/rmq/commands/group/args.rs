@@ -12,54 +12,60 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
-    /// Creates a consumer group at the masters of all brokers, or of some
+    /// Creates a consumer group on all master brokers, or on selected ones
     ///
-    /// --timeout applies to the check whether it exists, and again to the change.
+    /// --timeout applies separately to checking whether the group exists and to creating it.
     ///
-    /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
+    /// Exit code: 0 created everywhere; 1 failed on some brokers, or the group already exists; 2 invalid
+    /// arguments.
     Create(CreateGroupArgs),
-    /// Deletes the settings and the offsets of a consumer group that has no members
+    /// Deletes the settings and offsets of a consumer group that has no members
     ///
-    /// Members behind a proxy cannot be seen, so they do not prevent it. Its retry topics and dead letters stay. --timeout applies to the plan, and again to the change.
+    /// Members behind a proxy are invisible, so they do not prevent the deletion. The group's retry topics
+    /// and dead letters are kept. --timeout applies separately to planning and to deleting.
     ///
-    /// Exit code: 0 deleted everywhere, 1 not deleted at some brokers, or no --yes, 2 invalid arguments.
+    /// Exit code: 0 deleted everywhere; 1 failed on some brokers, or --yes is missing; 2 invalid arguments.
     Delete(ChangeGroupArgs),
-    /// Prints the members of a consumer group, its offset, lag and owner in each queue, and what limits it
+    /// Prints a consumer group's members, its bottleneck, and each queue's offset, lag and owner
     ///
-    /// LAG TIME is the age of the oldest message that is not committed. The rates in and out take a second look at the group. The group is
-    /// neither created nor joined.
+    /// LAG TIME is the age of the oldest uncommitted message. The in and out rates are measured by sampling
+    /// the group twice. The command neither creates nor joins the group.
     ///
-    /// A queue without a committed offset shows no lag, where mqadmin counts from offset 0. The rates include
-    /// messages that a filter excludes. JSON has them as `flow`, but only with --interval or --watch.
+    /// A queue without a committed offset shows no lag, whereas mqadmin counts from offset 0. The rates
+    /// include messages that a filter excludes. JSON output reports them as `flow`, but only with --interval
+    /// or --watch.
     ///
-    /// Exit code: 0 printed, 1 no such group, or a broker has failed, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 the group does not exist, or a broker failed; 2 invalid arguments.
     Describe(DescribeGroupArgs),
-    /// Prints the consumer groups, with their brokers and the number of their members
+    /// Lists the consumer groups, with their brokers and member counts
     ///
-    /// Members behind a proxy cannot be seen.
+    /// Members behind a proxy are invisible.
     ///
-    /// Exit code: 0 printed, 1 a broker has failed, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 a broker failed; 2 invalid arguments.
     List(ListGroupsArgs),
     /// Moves retries that are stranded in the retry topic of another kind of consumer
     ///
-    /// POP consumers and group consumers each read only their own retry topic. `rmq group describe` lists
-    /// the messages that wait in the other one. They keep their id and topic, and reach only this group.
-    /// Stop ordered members first. After a failure, run it again: one message per broker may arrive twice.
+    /// POP consumers and group consumers use different retry topics, so switching from one kind to the other
+    /// can leave messages behind. `rmq group describe` lists them. Moved messages keep their id and topic,
+    /// and reach only this group. Stop ordered members first. If the command fails, run it again; one message
+    /// per broker may then be delivered twice.
     ///
-    /// Exit code: 0 moved or none found, 1 not moved at some brokers, or no --yes, 2 invalid arguments.
+    /// Exit code: 0 moved, or none found; 1 failed on some brokers, or --yes is missing; 2 invalid arguments.
     Recover(RecoverGroupArgs),
-    /// Moves the offsets of a consumer group in a topic or in one queue, with or without running members
+    /// Resets a consumer group's offsets in a topic or a single queue, even while its members are running
     ///
-    /// The offsets are calculated again for the change, so `latest` includes messages that arrive after the plan. --timeout
-    /// applies to the plan, again to the change, and to each request to the members.
+    /// The offsets are recalculated when the plan is applied, so `latest` also skips messages that arrive in
+    /// between. --timeout applies separately to planning, to the reset, and to each request to a member.
     ///
-    /// It waits until the running members have followed, and names those that have not, and those that it cannot check.
+    /// The command waits until the running members have followed the reset, that is, moved to the new
+    /// offsets. It lists the members that have not, and those it cannot check.
     ///
-    /// In JSON, the line of each broker has `members`, with `id`, `queue_ids` and a `status`: `followed`,
+    /// In JSON output, each broker's line lists `members`, with `id`, `queue_ids` and a `status`: `followed`,
     /// `not_followed`, or `unchecked` with a `reason`. In the plan, `may_repeat` counts the later messages
     /// that members may process again.
     ///
-    /// Exit code: 0 reset everywhere, 1 not reset at some brokers, a member has not followed, or no --yes, 2 invalid arguments.
+    /// Exit code: 0 reset everywhere; 1 failed on some brokers, a member did not follow, or --yes is missing;
+    /// 2 invalid arguments.
     Reset(ResetGroupArgs),
 }
 
@@ -75,12 +81,12 @@ pub(crate) struct GroupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct DescribeGroupArgs {
-    /// Prints the group again after each --interval, until Ctrl-C
+    /// Refreshes the output every --interval, until Ctrl-C
     #[arg(long)]
     pub(crate) watch: bool,
 
-    /// Time until the next look, from which the rates follow; 0 takes none. A bare number is seconds [default: 5s with --watch, and for
-    /// the text of a group with members and a lag; else 0]
+    /// Time between the samples from which the rates are calculated; 0 omits the rates. A bare number is
+    /// seconds [default: 5s with --watch, or for text output if the group has members and lag; otherwise 0]
     #[arg(long, value_name = "TIME", value_parser = seconds_or_zero)]
     pub(crate) interval: Option<Duration>,
 
@@ -99,7 +105,7 @@ pub(crate) struct RecoverGroupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ListGroupsArgs {
-    /// Includes the groups that brokers create for themselves
+    /// Includes the brokers' own system groups
     #[arg(long)]
     pub(crate) all: bool,
 
@@ -109,18 +115,19 @@ pub(crate) struct ListGroupsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateGroupArgs {
-    /// How often a message is retried for consumers without a limit of their own; the default does not apply to --update
+    /// Maximum retries per message, for consumers that set no limit themselves. The default does not apply to
+    /// --update
     #[arg(long, value_name = "N", default_value = "16", default_value_if("update", "true", None))]
     #[arg(value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
     pub(crate) max_retries: Option<u32>,
 
-    /// Number of queues of the retry topic, from 1 to 1024. An existing topic is enlarged, and never reduced. The default does not apply
-    /// to --update
+    /// Number of queues in the retry topic, from 1 to 1024. An existing retry topic can grow, but never
+    /// shrinks. The default does not apply to --update
     #[arg(long, value_name = "N", default_value = "1", default_value_if("update", "true", None))]
     #[arg(value_parser = value_parser!(u32).range(1..=1024))]
     pub(crate) retry_queues: Option<u32>,
 
-    /// Has proxies deliver to gRPC consumers in order. Brokers before 5.0 ignore it
+    /// Makes proxies deliver to gRPC consumers in order. Ignored by brokers before 5.0
     #[arg(long)]
     pub(crate) ordered: bool,
 
@@ -136,7 +143,7 @@ pub(crate) struct CreateGroupArgs {
     #[arg(long, conflicts_with = "no_broadcast")]
     pub(crate) broadcast: bool,
 
-    /// Forbids the group to receive messages
+    /// Stops the group from receiving messages
     #[arg(long)]
     pub(crate) disabled: bool,
 
@@ -147,8 +154,8 @@ pub(crate) struct CreateGroupArgs {
     #[command(flatten)]
     pub(crate) brokers: BrokerSelectionArgs,
 
-    /// Also changes a group that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
-    /// that have it. Prints the old and new values
+    /// Updates the group if it already exists, and prints the old and new values. Only the given settings
+    /// change. Without --brokers or --cluster, only brokers that already have the group are affected
     #[arg(long)]
     pub(crate) update: bool,
 
@@ -174,19 +181,19 @@ pub(crate) struct ResetGroupArgs {
     #[arg(long, short = 't', value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Where the group continues: `earliest`, `latest`, or a time as for `rmq offsets --at`
+    /// The new position: `earliest`, `latest`, or a time as for `rmq offsets --at`
     #[arg(long, value_name = "TIME", required_unless_present = "offset", conflicts_with_all = ["queue", "offset"])]
     pub(crate) to: Option<OffsetPoint>,
 
-    /// Moves only the queue with this number, to --offset. If the topic is at several brokers, --brokers has to name one
+    /// Resets only this queue, to --offset. If the topic spans several brokers, select one with --brokers
     #[arg(long, value_name = "N", requires = "offset")]
     pub(crate) queue: Option<u32>,
 
-    /// The next offset that the group reads in --queue. To pass one message, give its offset plus 1
+    /// The next offset to read in --queue. To skip a message, give its offset plus 1
     #[arg(long, value_name = "N", requires = "queue", value_parser = value_parser!(i64).range(0..))]
     pub(crate) offset: Option<i64>,
 
-    /// How long running members may take to follow; 0 checks none. A bare number is seconds
+    /// How long to wait for running members to follow the reset; 0 skips the check. A bare number is seconds
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds_or_zero)]
     pub(crate) wait: Duration,
 

@@ -64,7 +64,7 @@ pub(super) async fn run(args: DescribeGroupArgs) -> Result<(), CommandError> {
     require_all(&look.group.brokers)
 }
 
-/// The group at one time.
+/// A snapshot of the group.
 struct Look {
     group: GroupDescription,
     at: Instant,
@@ -81,7 +81,7 @@ impl Look {
     }
 }
 
-/// Ends only if the first look fails, or the output is closed.
+/// Runs `--watch`. Returns only if the first snapshot fails or the output cannot be written.
 async fn keep_printing(admin: &Admin, args: &GroupArgs, interval: Duration) -> Result<(), CommandError> {
     let mut earlier = VecDeque::<Look>::new();
     loop {
@@ -106,7 +106,7 @@ async fn keep_printing(admin: &Admin, args: &GroupArgs, interval: Duration) -> R
                 earlier.push_back(look);
             }
             Err(error) if earlier.is_empty() => return Err(error.into()),
-            // An outage is when people watch.
+            // Keep going: an outage is exactly when people watch a group.
             Err(error) => stderr::print(&format!("warning: {error}")),
         }
         sleep(interval).await;

@@ -5,18 +5,16 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use rocketmq_client::{
     Bottleneck, ConsumerLoad, DeadLetterCount, GroupDescription, GroupFlow,
+    cli_bridge::fill_all,
     doctor::{NO_MEMBERS_REMEDY, STRANDED_REMEDY},
 };
 use serde_json::{Value, json};
 
 use super::{args::GroupArgs, output::member_cell};
-use crate::{
-    output::{
-        json::micros,
-        table::{cell, wrapped_table},
-        wrap::hanging,
-    },
-    placeholders::fill_all,
+use crate::output::{
+    json::micros,
+    table::{cell, wrapped_table},
+    wrap::hanging,
 };
 
 pub(super) fn text(group: &GroupDescription, flow: Option<GroupFlow>, args: &GroupArgs) -> String {
@@ -54,9 +52,9 @@ pub(super) fn text(group: &GroupDescription, flow: Option<GroupFlow>, args: &Gro
     lines.concat()
 }
 
-/// When the group will have caught up. Its `oldest` waiting message has that age.
+/// Estimates when the group will catch up. `oldest` is the age of its oldest waiting message.
 fn outlook(group: &GroupDescription, flow: GroupFlow, oldest: Option<Duration>) -> String {
-    // Such a lag only waits for the next commit, and its rates differ by chance.
+    // A lag this young is merely uncommitted, and any difference between the rates is noise.
     let is_uncommitted = !group.members.is_empty() && oldest.is_some_and(|oldest| oldest < COMMIT_DELAY);
     match flow.time_to_catch_up() {
         _ if misses_a_broker(group) => "not before the missing broker is back".to_owned(),
@@ -80,7 +78,7 @@ fn members_table(group: &GroupDescription) -> String {
     wrapped_table(&["MEMBER", "ACKED/S", "FAILED/S", "LIMITED BY", "DETAIL"], rows)
 }
 
-/// Whether messages wait for a group of which no broker knows a member.
+/// Whether the group has a backlog but no known members.
 pub(super) fn lacks_members(group: &GroupDescription) -> bool {
     group.members.is_empty() && group.queues().any(|queue| queue.lag() > Some(0))
 }

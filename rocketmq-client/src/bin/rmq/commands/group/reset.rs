@@ -47,7 +47,7 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
     };
     let plan = admin.plan_reset(&group, &topic, to, &brokers).await?;
     require_plan(&plan)?;
-    // No message follows the end of a queue, so none can be repeated.
+    // A reset to the end of the queues cannot cause redeliveries, so the plan needs no group state.
     let state = if to == ResetPoint::Latest { None } else { describe(&admin, &group).await };
     let lines = successes(&plan).flat_map(|(broker, queues)| {
         json::line(&json!({ "plan": "reset", "group": group, "topic": topic, "broker": broker, "queues": objects(queues, state.as_ref()) }))
@@ -70,7 +70,8 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
     require_followed(&outcomes, wait)
 }
 
-/// The state of the group, for the plan. A user may have the right to reset without the rights to read all of that.
+/// Reads the group's state for the plan. A failure is only a warning, because a user may be allowed to reset
+/// a group but not to describe it.
 async fn describe(admin: &Admin, group: &str) -> Option<GroupDescription> {
     let described = admin.describe_group(group).await;
     let error = match &described {

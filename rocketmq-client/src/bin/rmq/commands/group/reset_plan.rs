@@ -48,7 +48,7 @@ pub(super) fn text<'a>(
 fn may_repeat(reset: &QueueReset, group: &GroupDescription) -> Option<i64> {
     let queue = group.queues().find(|it| it.queue == reset.queue)?;
     let mut brokers = group.brokers.iter().flat_map(|broker| &broker.result);
-    // Only the deliveries show members behind a proxy.
+    // Members behind a proxy are visible only through the delivery rate.
     let is_unread = group.members.is_empty() && brokers.all(|broker| broker.delivered_per_second <= 0.0);
     if is_unread || group.is_read_in_order(&reset.queue) {
         return Some(0);

@@ -12,20 +12,21 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MessageCommand {
-    /// Prints the stored messages with an id or a key, or the one at an offset
+    /// Looks up stored messages by id, key or offset
     ///
-    /// A message that is found is stored, which settles a send whose outcome was Unknown. One that is not found may be stored all the
-    /// same; the error says why.
+    /// Finding a message proves that it was stored, even if its send failed with certainty Unknown. Not
+    /// finding it does not prove the opposite; the error explains why.
     ///
-    /// Exit code: 0 found, 1 not found or not readable, 2 invalid arguments. If a broker fails while another has the message, an id ends
-    /// with 0 and a warning, and a key with 1.
+    /// Exit code: 0 found; 1 not found or unreadable; 2 invalid arguments. If one broker fails while another
+    /// has the message, a lookup by id exits with 0 and a warning, and a lookup by key exits with 1.
     Get(GetMessageArgs),
-    /// Prints the messages of a topic, without joining a group or committing an offset
+    /// Prints a topic's messages without joining a group or committing offsets
     ///
-    /// Reads one queue after the other, up to where each ended at the start, unless --follow is given. --timeout applies to each request. Access control must
-    /// allow the group TOOLS_CONSUMER, which every broker has.
+    /// Reads the queues one by one. Without --follow, it stops at the end offset that each queue had when the
+    /// command started. --timeout applies to each request. Access control must allow the TOOLS_CONSUMER
+    /// group, which exists on every broker.
     ///
-    /// Exit code: 0 all read, 1 some queues or messages could not be read, 2 invalid arguments.
+    /// Exit code: 0 everything read; 1 some queues or messages could not be read; 2 invalid arguments.
     Read(ReadMessagesArgs),
 }
 
@@ -36,23 +37,24 @@ pub(crate) struct GetMessageArgs {
     #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// The id from the producer, or the offset id from the broker
+    /// The message id assigned by the producer, or the offset id assigned by the broker
     #[arg(long, group = "by", value_parser = word)]
     pub(crate) id: Option<String>,
 
-    /// A key. Each broker returns its latest 64 messages with it, or about 12 MiB of them
+    /// A message key. Each broker returns its latest 64 matches, up to about 12 MiB
     #[arg(long, group = "by", value_parser = word)]
     pub(crate) key: Option<String>,
 
-    /// The offset in --queue at --broker
+    /// The message's offset; requires --broker and --queue
     #[arg(long, value_name = "N", group = "by", requires_all = ["broker", "queue"], value_parser = value_parser!(i64).range(0..))]
     pub(crate) offset: Option<i64>,
 
-    /// The broker of --offset, or of an offset id with an address that it does not announce
+    /// The broker to read from: with --offset, or with an offset id whose address the broker does not
+    /// announce
     #[arg(long, value_name = "NAME", conflicts_with = "key")]
     pub(crate) broker: Option<String>,
 
-    /// The queue of --offset
+    /// The queue to read from, with --offset
     #[arg(long, value_name = "N", conflicts_with_all = ["id", "key"])]
     pub(crate) queue: Option<u32>,
 
@@ -72,15 +74,16 @@ pub(crate) struct ReadMessagesArgs {
     #[command(flatten)]
     pub(crate) period: PeriodArgs,
 
-    /// Begins at this offset of each queue
+    /// Starts at this offset in each queue
     #[arg(long, value_name = "N", conflicts_with = "from", value_parser = value_parser!(i64).range(0..))]
     pub(crate) offset: Option<i64>,
 
-    /// Begins this many messages before the end of each queue
+    /// Starts this many messages before the end of each queue
     #[arg(long, value_name = "N", conflicts_with_all = ["from", "until", "offset"])]
     pub(crate) last: Option<u32>,
 
-    /// Goes on with new messages, for which it asks once a second, until Ctrl-C. Without --from, --offset or --last it begins at the end
+    /// Polls for new messages once a second, until Ctrl-C. Starts at the end unless --from, --offset or
+    /// --last is given
     #[arg(long, conflicts_with = "until")]
     pub(crate) follow: bool,
 
@@ -92,11 +95,11 @@ pub(crate) struct ReadMessagesArgs {
     #[arg(long, value_name = "N")]
     pub(crate) queue: Option<u32>,
 
-    /// Only the messages with this id from the producer. It needs no index
+    /// Only messages with this producer-assigned id. Does not use the broker's index
     #[arg(long, value_parser = word)]
     pub(crate) id: Option<String>,
 
-    /// Only the messages with this key. It needs no index
+    /// Only messages with this key. Does not use the broker's index
     #[arg(long, value_parser = word)]
     pub(crate) key: Option<String>,
 
@@ -104,7 +107,7 @@ pub(crate) struct ReadMessagesArgs {
     #[arg(long)]
     pub(crate) tag: Option<String>,
 
-    /// Ends after this many messages
+    /// Stops after this many messages
     #[arg(long, value_name = "N")]
     pub(crate) count: Option<NonZeroU64>,
 
@@ -117,17 +120,19 @@ pub(crate) struct ReadMessagesArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DlqCommand {
-    /// Prints the dead letters of a consumer group, the oldest first
+    /// Lists a consumer group's dead letters, oldest first
     ///
-    /// Exit code: 0 printed, or there are none, 1 some could not be read, or an --id was not found, 2 invalid arguments.
+    /// Exit code: 0 printed, or there are none; 1 some could not be read, or an --id was not found; 2 invalid
+    /// arguments.
     List(DeadLetterArgs),
-    /// Delivers dead letters to their group again, and to no other group
+    /// Redelivers dead letters to their own group only
     ///
-    /// They arrive after about a second. The count of attempts goes on, so a message that has used them up gets one more. Brokers keep
-    /// the dead letters, so a second run delivers them again; --from and --id select new ones. Nothing is resent unless all that are
-    /// selected can be read. --timeout applies to each request.
+    /// The messages arrive after about a second. The attempt count is not reset, so a message that has used
+    /// up its attempts gets one more. Brokers keep the dead letters, so a second run delivers them again; use
+    /// --from or --id to select new ones. Nothing is resent unless every selected message can be read.
+    /// --timeout applies to each request.
     ///
-    /// Exit code: 0 all resent, 1 some not resent, or no --yes, 2 invalid arguments.
+    /// Exit code: 0 all resent; 1 some not resent, or --yes is missing; 2 invalid arguments.
     Resend(ResendArgs),
 }
 
@@ -148,7 +153,7 @@ pub(crate) struct DeadLetterArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
 
-    /// The most dead letters of one broker. Their bodies may have 64 MiB
+    /// Maximum number of dead letters per broker. Their bodies are also limited to 64 MiB in total
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) limit: u32,
 
@@ -161,8 +166,8 @@ pub(crate) struct DeadLetterArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ResendArgs {
-    /// How the group receives messages, which brokers cannot tell. No mode reaches pull consumers, broadcasting members or ordered POP
-    /// consumers
+    /// The kind of consumer that the group uses, which brokers cannot report. Neither mode reaches pull
+    /// consumers, broadcasting members or ordered POP consumers
     #[arg(long, value_enum)]
     pub(crate) mode: ResendModeArg,
 
@@ -177,7 +182,8 @@ pub(crate) struct ResendArgs {
 pub(crate) enum ResendModeArg {
     /// GroupConsumer and Java's push consumer
     Group,
-    /// PopConsumer. Brokers create a group GROUP_TOPIC for it; if they create no groups, create it first
+    /// PopConsumer. Uses a group named GROUP_TOPIC, which you must create first unless brokers create groups
+    /// automatically
     Pop,
 }
 
@@ -194,11 +200,11 @@ pub(crate) struct PeriodArgs {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct MessageFormatArgs {
-    /// Format of bodies. In JSON output, a body that is not UTF-8 is always base64, under the name body_base64
+    /// Body encoding. JSON output always encodes a body that is not UTF-8 as base64, in the body_base64 field
     #[arg(long, value_enum, default_value_t = BodyFormat::Text)]
     pub(crate) body: BodyFormat,
 
-    /// Format of the output: text escapes control characters, json has one object per message and line
+    /// Output format: text escapes control characters; json prints one message per line
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 }

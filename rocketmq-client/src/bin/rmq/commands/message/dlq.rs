@@ -5,7 +5,9 @@ use std::{
     process::ExitCode,
 };
 
-use rocketmq_client::{Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode};
+use rocketmq_client::{
+    Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode, cli_bridge::Mutex,
+};
 use rocketmq_transport::{Certainty, Excerpt};
 use serde::Serialize;
 
@@ -24,7 +26,6 @@ use crate::{
         progress, stderr, stdout,
         table::table,
     },
-    sync::Mutex,
 };
 
 pub(crate) async fn run(command: DlqCommand, log: StderrLog) -> Result<ExitCode, CommandError> {
@@ -54,7 +55,7 @@ pub(crate) async fn run(command: DlqCommand, log: StderrLog) -> Result<ExitCode,
     Ok(ExitCode::SUCCESS)
 }
 
-/// The dead letters of the arguments, the oldest first, and why some are missing.
+/// The selected dead letters, oldest first, and the reasons why any are missing.
 struct Selection {
     letters: Vec<ReceivedMessage>,
     truncations: Vec<String>,
@@ -124,7 +125,8 @@ async fn resend(
     args: &ResendArgs,
     log: StderrLog,
 ) -> Result<(), CommandError> {
-    // A message that has failed again after a resend is there twice. Applications may reuse an id, so it does not decide alone.
+    // A message that failed again after a resend is listed twice. Applications may reuse ids, so compare more
+    // than the id.
     let mut seen = HashSet::new();
     letters.retain(|it| {
         seen.insert((it.message_id().to_owned(), it.topic().to_owned(), it.born_at(), it.body().clone()))
@@ -135,7 +137,7 @@ async fn resend(
         ResendModeArg::Pop => ResendMode::Pop,
     };
     let (bar, printed) = (progress::bar(Some(letters.len() as u64), log), Mutex::new(Ok(())));
-    // At once, so that an interrupted run has named the letters that are done.
+    // Print each result immediately, so that an interrupted run still shows what was resent.
     let report = |letter: &ReceivedMessage, result: &Result<(), AdminError>| {
         let line = LetterReport::ended(letter, result).line(args.letters.format.output);
         if let Err(error) = bar.suspend(|| stdout::print(&line)) {
@@ -245,5 +247,5 @@ impl<'a> LetterReport<'a> {
     }
 }
 
-/// The characters of a body in the table.
+/// The maximum number of body characters shown in the table.
 const BODY_WIDTH: usize = 60;

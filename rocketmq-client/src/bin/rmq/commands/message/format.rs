@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::args::MessageFormatArgs;
 use crate::output::{BodyFormat, OutputFormat, json, message::MessageObject};
 
-/// The object of `rmq consume`, and the offset id.
+/// The JSON object that `rmq consume` prints, plus the offset id.
 #[derive(Serialize)]
 struct StoredObject<'a> {
     #[serde(flatten)]

@@ -53,7 +53,7 @@ pub(super) async fn run(args: &GetMessageArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Says what follows from an empty result.
+/// Explains what an empty result does and does not prove.
 fn not_found(
     args: &GetMessageArgs,
     outcomes: &[BrokerOutcome<FoundMessages>],

@@ -65,7 +65,7 @@ struct Stop {
 }
 
 impl Reader<'_> {
-    /// Reads what the queues get, until enough is printed. A queue that fails is asked again, so no message is left out for that.
+    /// Polls the queues until `--count` is reached. A failed read is retried, so it loses no messages.
     async fn follow(&mut self) -> Result<(), CommandError> {
         let ReadMessagesArgs { offset, last, .. } = self.args;
         let is_from_end = self.period.from.is_none() && offset.is_none() && last.is_none();
@@ -108,7 +108,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads from `position` to `end`, and moves `position` on. Returns why it has not got there.
+    /// Reads from `position` to `end`, advancing `position`. Returns the reason if it stopped early.
     async fn read_new(
         &mut self,
         queue: &MessageQueue,

@@ -28,90 +28,98 @@ pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) content: ContentArgs,
 
-    /// The lines of the file are in base64, as `rmq consume --body base64` writes them. Ends at a line that is not
+    /// Decodes each line of the file from base64, as written by `rmq consume --body base64`. Stops at the
+    /// first invalid line
     #[arg(long, requires = "file")]
     pub(crate) base64: bool,
 
-    /// Sends every byte of the file but its line feeds, also carriage returns and a byte order mark. An empty line then
-    /// counts as a failed message
+    /// Sends every byte of the file except line feeds, including carriage returns and a byte order mark. An
+    /// empty line then counts as a failed message
     #[arg(long, requires = "file", conflicts_with_all = ["base64", "body", "size", "count"])]
     pub(crate) raw: bool,
 
-    /// Format of the lines of the file: bodies, or the objects of `rmq consume --output json` [default: text]
+    /// Format of the file's lines: plain bodies, or JSON objects as printed by `rmq consume --output json`
+    /// [default: text]
     ///
-    /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
-    /// options replace them. It gets a new id. An object may also have tag, keys, sharding_key, priority, delay and delay_level; other
-    /// members get a warning. The run ends at a line that is no such object.
+    /// A message read from JSON gets a new id, but keeps its body, tag, keys, sharding key, flag and
+    /// application properties unless options override them.
     ///
-    /// The body is in `body` or `body_base64`, the flag in `flag`, and the properties in `properties`.
-    /// Names of members can be in upper or lower case.
+    /// The fields are `body` or `body_base64`, `flag`, `properties`, `tag`, `keys`, `sharding_key`,
+    /// `priority`, `delay` and `delay_level`. Their names are case-insensitive. Unknown fields cause a
+    /// warning, and an invalid line stops the run.
     #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,
 
-    /// With --input json, sends each message to the broker and the queue number of its original, which keeps the order of each queue
+    /// With --input json, sends each message to the same broker and queue id as the original, which preserves
+    /// the order within each queue
     #[arg(long, requires = "input", conflicts_with_all = ["queue", "sharding_key", "priority", "auto_batch", "oneway"])]
     pub(crate) keep_queue: bool,
 
-    /// Key for queries, the same for every message; may be repeated
+    /// Lookup key to set on every message; may be repeated
     #[arg(long = "key", value_name = "KEY")]
     pub(crate) keys: Vec<String>,
 
-    /// Tag for filters, the same for every message
+    /// Tag to set on every message, for consumers to filter by
     #[arg(long, value_name = "TAG")]
     pub(crate) tag: Option<String>,
 
-    /// Property of the application, the same for every message; may be repeated
+    /// Application property to set on every message; may be repeated
     #[arg(long = "property", value_name = "NAME=VALUE", value_parser = property)]
     pub(crate) properties: Vec<(String, String)>,
 
-    /// Sends all messages to the queue for this key, in their order. Those that are ready share a request
+    /// Sends all messages in order to the queue for this key. Messages that are ready together are batched
     #[arg(long, value_name = "KEY", conflicts_with = "queue")]
     pub(crate) sharding_key: Option<String>,
 
-    /// Selects the queue of a sharding key as another client does: java-string, java-integer, java-long, go, go-sorted or jump-hash
+    /// How a sharding key is mapped to a queue, to match other clients: java-string, java-integer, java-long,
+    /// go, go-sorted or jump-hash
     #[arg(long, value_name = "NAME", default_value = "java-string", conflicts_with = "queue")]
     pub(crate) queue_selector: QueueSelector,
 
-    /// Sends all messages to this queue in their order, for example broker-a:3
+    /// Sends all messages in order to this queue, for example broker-a:3
     #[arg(long, value_name = "BROKER:ID", conflicts_with_all = ["auto_batch", "oneway"])]
     pub(crate) queue: Option<QueueArg>,
 
-    /// Seconds, or a time such as 2h, after which the messages are delivered, for brokers of version 5. With --output json, each message has
-    /// the handle for `rmq recall` (recall_handle)
+    /// Delays delivery by this long (seconds, or a duration such as 2h). Requires RocketMQ 5. With --output
+    /// json, each result includes a recall_handle for `rmq recall`
     #[arg(long, value_name = "SECONDS", value_parser = values::seconds_or_zero)]
     pub(crate) delay: Option<Duration>,
 
-    /// Delay level of the messages: 1 to 18, by default from a second to two hours
+    /// Delays delivery by a level from 1 to 18. By default, the levels range from one second to two hours
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u8).range(1..=18), conflicts_with = "delay")]
     pub(crate) delay_level: Option<u8>,
 
-    /// Sends a delay by time in the property __STARTDELIVERTIME, for hosted services of version 4. Apache's brokers deliver such a message at once
+    /// Sends --delay as the __STARTDELIVERTIME property, for hosted RocketMQ 4 services. Apache brokers
+    /// ignore it and deliver immediately
     #[arg(long)]
     pub(crate) start_deliver_time: bool,
 
-    /// Priority of the messages, from 0 to the number of queues less one, which is the highest. It needs a topic of the type priority
+    /// Message priority, from 0 (lowest) to the number of queues minus one. Requires a topic whose message
+    /// type is priority
     #[arg(long, value_name = "N", conflicts_with_all = ["sharding_key", "queue", "delay", "delay_level", "transaction"])]
     pub(crate) priority: Option<u16>,
 
-    /// Compresses bodies from 4 KiB on that become smaller
+    /// Compresses bodies of 4 KiB or more, if that makes them smaller
     ///
-    /// Go and Python consumers read only zlib: with lz4 or zstd, Go delivers the compressed bytes and
-    /// Python aborts.
+    /// Go and Python consumers read only zlib: with lz4 or zstd, Go delivers the compressed bytes and Python
+    /// aborts.
     #[arg(long, value_enum, value_name = "FORMAT")]
     pub(crate) compress: Option<CompressArg>,
 
-    /// Sends each message in a transaction, which then ends in this way. After a rollback the message is not delivered
+    /// Sends each message in its own transaction, then commits or rolls back. A rolled-back message is not
+    /// delivered
     #[arg(long, value_enum, value_name = "END", conflicts_with_all = ["delay", "delay_level", "auto_batch", "oneway"])]
     pub(crate) transaction: Option<TransactionArg>,
 
-    /// Seconds to wait at the end for commits that are not confirmed. Behind a proxy a commit takes effect only when the
-    /// broker asks about it. Those that stay unconfirmed are listed, and the exit code is 1
+    /// Seconds to wait for unconfirmed commits before exiting. Behind a proxy, a commit takes effect only
+    /// when the broker checks the transaction. Commits that remain unconfirmed are listed, and the exit code
+    /// is 1
     #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = values::seconds_or_zero, requires = "transaction")]
     pub(crate) commit_wait: Duration,
 
-    /// Format of the report: text has failures on standard error and a summary on standard output, json has one
-    /// object per line on standard output
+    /// Report format: text prints failures to standard error and a summary to standard output; json prints
+    /// one object per line to standard output
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 
@@ -124,8 +132,9 @@ pub(crate) struct ProduceArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
-    /// Maximum number of sends in flight; their bodies have at most 32 MiB. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
-    /// or --input json. With --sharding-key, that one send is a batch
+    /// Maximum number of sends in flight; their bodies are also limited to 32 MiB in total. Only 1 preserves
+    /// the input order, so 1 is the default with --sharding-key, --queue or --input json. With
+    /// --sharding-key, a batch counts as one send
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
     #[arg(default_value_ifs = ["json", "JSON", "Json"].map(|name| ("input", name, "1")))]
@@ -135,20 +144,23 @@ pub(crate) struct SendingArgs {
     #[arg(long = "rate", value_name = "N", value_parser = values::period)]
     pub(crate) period: Option<Duration>,
 
-    /// Timeout of one send in milliseconds or with a unit such as 3s, including the route lookup, all attempts and the pauses between them
+    /// Timeout of each send (milliseconds, or a duration such as 3s), including the route lookup, all
+    /// attempts and the backoff between them
     #[arg(long, value_name = "MS", default_value = "3000", value_parser = values::millis)]
     pub(crate) timeout: Duration,
 
-    /// Maximum number of attempts of one send. Those that a busy broker refuses count only if this option is given.
+    /// Maximum number of attempts per send. Attempts that a busy broker refuses count only if this option is
+    /// given explicitly
     #[arg(long, value_name = "N", default_value = "3", value_parser = AttemptsParser)]
     pub(crate) attempts: GivenAttempts,
 
-    /// Milliseconds after which another broker is asked as well, unless it is just as slow [default: two thirds of the
-    /// remaining time]
+    /// Milliseconds after which a send is hedged: another broker is tried in parallel, unless it is just as
+    /// slow [default: two thirds of the remaining time]
     #[arg(long, value_name = "MS", value_parser = values::millis)]
     pub(crate) attempt_timeout: Option<Duration>,
 
-    /// What a send does if no broker accepts connections: dial again until its timeout, or fail at once
+    /// What a send does if no broker accepts connections: keep reconnecting until it times out, or fail
+    /// immediately
     #[arg(long, value_enum, value_name = "ACTION", default_value_t = UnreachableArg::Wait)]
     pub(crate) when_unreachable: UnreachableArg,
 
@@ -156,12 +168,13 @@ pub(crate) struct SendingArgs {
     #[arg(long, value_enum, default_value_t = DuplicatesArg::Allow)]
     pub(crate) duplicates: DuplicatesArg,
 
-    /// Sends without a response: a message counts as `written`, not `stored`, once a socket has accepted its last byte,
-    /// and is never retried after its first byte
+    /// Does not wait for responses. A message counts as `written`, not `stored`, once the socket has accepted
+    /// its last byte, and is never retried after its first byte is written
     #[arg(long, conflicts_with = "duplicates")]
     pub(crate) oneway: bool,
 
-    /// Lets messages that are ready at the same time share a request. It does not apply to those with a delay or a sharding key
+    /// Batches messages that are ready at the same time. Does not apply to messages with a delay or a
+    /// sharding key
     #[arg(long, conflicts_with = "oneway")]
     pub(crate) auto_batch: bool,
 
@@ -234,7 +247,7 @@ fn property(text: &str) -> Result<(String, String), &'static str> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GivenAttempts(pub(crate) Option<u32>);
 
-/// Tells a number that was given from the same number as the default.
+/// Distinguishes an explicit value from an equal default.
 #[derive(Clone)]
 struct AttemptsParser;
 

@@ -23,14 +23,14 @@ impl Worker {
     /// The input cannot be read any further.
     pub(super) async fn run_in_order(self: Arc<Self>) -> io::Result<()> {
         let mut ahead = ReadAhead::new();
-        // Nothing is read while unsent messages are repeated, so that they do not pile up.
+        // Reading pauses while unsent messages are resubmitted, so that they do not pile up.
         let mut is_repeating = false;
         while self.gave_up.get().is_none() {
             if ahead.is_empty() {
                 let Some(line) = self.input.next().await else { return Ok(()) };
                 ahead.push_back(line);
             }
-            // A yield would divide the batch.
+            // Yielding to the scheduler here would split the batch.
             let batch = unconstrained(self.submit_all(&mut ahead)).await?;
             let is_in_flight = matches!(batch.first(), Some((_, _, Ok(_))));
             let unsent = tokio::select! {
@@ -45,7 +45,7 @@ impl Worker {
                     InputLine::Message(Box::new(InputMessage { message, queue: None })),
                 )));
             }
-            // A run continues after a failure that it has reported.
+            // A failure pauses its key. It has been reported, so the run continues.
             self.producer.resume_all_keys();
             self.report.wait_for_room().await;
         }
@@ -109,5 +109,5 @@ impl Worker {
 
 /// The default size of a batch.
 const MAX_MESSAGES: usize = 256;
-/// The bytes of bodies after which no message is added: half of a batch, which has their properties as well.
+/// Stop reading ahead at this many body bytes: half the batch size limit, leaving space for properties.
 const MAX_BYTES: usize = 64 << 10;

@@ -40,7 +40,7 @@ pub(super) struct Worker {
     pub(super) submits: bool,
     pub(super) input: Input,
     pub(super) report: ReportBuffer,
-    /// Has [`MAX_IN_FLIGHT_BYTES`] permits.
+    /// Limits the body bytes in flight to [`MAX_IN_FLIGHT_BYTES`], with one permit per byte.
     pub(super) room: Semaphore,
     /// Set once the input was ended because no name server answers.
     pub(super) gave_up: OnceLock<InputEnd>,
@@ -74,7 +74,7 @@ impl Worker {
         let mut options = self.options.clone();
         options.queue = queue.or(options.queue);
         let (bytes, report) = (message.body().len(), &self.report);
-        // Before the send, so that the wait is no part of its timeout.
+        // Acquired before the send starts, so that the wait does not count against its timeout.
         let _room = self.room.acquire_many(bytes.min(MAX_IN_FLIGHT_BYTES) as u32).await;
         if let Some(end) = self.transaction {
             let ended = self.send_in_transaction(message, options, end).await;
@@ -139,5 +139,6 @@ impl Worker {
 
 /// A shorter timeout can expire during a healthy first lookup, whose route later sends then use.
 const MIN_LOOKUP_TIME: Duration = Duration::from_secs(1);
-/// The bodies of the sends in flight: a quarter of what the transport admits for a broker. More would only wait for the socket.
+/// The limit on body bytes in flight: a quarter of the transport's limit per broker. More would only queue
+/// for the socket.
 pub(super) const MAX_IN_FLIGHT_BYTES: usize = 32 << 20;

@@ -11,21 +11,23 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
-    /// Creates a topic at the masters of all brokers, or of some
+    /// Creates a topic on all master brokers, or on selected ones
     ///
-    /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
+    /// Exit code: 0 created everywhere; 1 failed on some brokers, or the topic already exists; 2 invalid
+    /// arguments.
     Create(CreateTopicArgs),
-    /// Deletes a topic and its messages at all brokers or those of one cluster, and then its route
+    /// Deletes a topic and its messages from all brokers or from one cluster, and then removes its route
     ///
-    /// --timeout applies to the plan, and again to the change.
+    /// --timeout applies separately to planning and to deleting.
     ///
-    /// Exit code: 0 deleted everywhere, 1 not deleted at some servers, or no --yes, 2 invalid arguments.
+    /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes is missing; 2 invalid arguments.
     Delete(DeleteTopicArgs),
-    /// Prints the names of all topics, one per line
+    /// Lists all topics, one per line
     ///
-    /// The lists of all name servers are merged. One that cannot be asked gets a warning on standard error.
+    /// The results from all name servers are merged. A name server that fails causes a warning on standard
+    /// error.
     ///
-    /// Exit code: 0 printed, 1 no name server that knows a broker has responded, 2 invalid arguments.
+    /// Exit code: 0 printed; 1 no name server with a registered broker responded; 2 invalid arguments.
     List(ClientArgs),
 }
 
@@ -35,7 +37,7 @@ pub(crate) struct CreateTopicArgs {
     #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Number of queues at each broker; the default does not apply to --update
+    /// Number of queues per broker; the default does not apply to --update
     #[arg(long, value_name = "N", default_value = DEFAULT_QUEUES, default_value_if("update", "true", None))]
     pub(crate) queues: Option<NonZeroU16>,
 
@@ -43,15 +45,17 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_enum, default_value = "read-write", default_value_if("update", "true", None))]
     pub(crate) permission: Option<PermissionArg>,
 
-    /// The kind of messages that the topic is for. Apache's proxy refuses others [default: normal, or the type that it has]
+    /// The topic's message type. Apache's proxy rejects messages of other types [default: normal, or the
+    /// existing topic's type]
     #[arg(long, value_enum, value_name = "TYPE")]
     pub(crate) message_type: Option<MessageTypeArg>,
 
     #[command(flatten)]
     pub(crate) brokers: BrokerSelectionArgs,
 
-    /// Also changes a topic that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
-    /// that have it. Prints the old and new values, and warns of messages that can no longer be read
+    /// Updates the topic if it already exists, and prints the old and new values. Only the given settings
+    /// change. Without --brokers or --cluster, only brokers that already have the topic are affected. Warns
+    /// if messages become unreadable
     #[arg(long)]
     pub(crate) update: bool,
 
@@ -65,7 +69,7 @@ pub(crate) struct DeleteTopicArgs {
     #[arg(long, short = 't', value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Deletes it only in this cluster [default: in all]
+    /// Deletes the topic only in this cluster [default: all clusters]
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
 
@@ -93,5 +97,5 @@ pub(crate) enum MessageTypeArg {
     Priority,
 }
 
-/// Also of a topic that `--update` creates.
+/// Also applies when `--update` has to create the topic.
 pub(super) const DEFAULT_QUEUES: &str = "4";

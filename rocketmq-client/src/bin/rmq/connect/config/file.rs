@@ -1,4 +1,4 @@
-//! Reading a settings file in one of its formats. A syntax error has only its line, since the file has
+//! Reads and parses a configuration file. Syntax errors give only the line number, because the file contains
 //! secrets.
 
 use std::{fs::File, io::Read as _, path::Path};
@@ -39,7 +39,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Value, String> {
     })
 }
 
-/// An error has its line.
+/// On failure, returns the line number if it is known.
 fn parse_yaml(text: &str) -> Result<Value, Option<usize>> {
     let line = |error: yaml_serde::Error| error.location().map(|at| at.line());
     let mut yaml: yaml_serde::Value = yaml_serde::from_str(text).map_err(line)?;

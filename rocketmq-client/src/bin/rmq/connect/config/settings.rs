@@ -1,4 +1,5 @@
-//! From a section to a `ClientConfig`. An error has the key and what was expected, but never the value.
+//! Deserializes a section into a `ClientConfig`. Errors name the key and what was expected, but never the
+//! value.
 
 use rocketmq_client::ClientConfig;
 use rocketmq_transport::Excerpt;
@@ -21,8 +22,8 @@ pub(super) fn deserialize(section: Section) -> Result<ClientConfig, String> {
     })
 }
 
-/// Passes a value to its reader whatever type that has asked for, as the parsers of TOML do. A plain `Value`
-/// would refuse `trace_topic: false`, which the service accepts.
+/// Ignores serde's type hints, as TOML parsers do. A plain `Value` would reject `trace_topic: false`, which
+/// the service accepts.
 struct AnyType<'a>(&'a Value);
 
 impl<'de> Deserializer<'de> for AnyType<'de> {

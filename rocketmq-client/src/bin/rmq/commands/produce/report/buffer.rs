@@ -2,6 +2,7 @@
 
 use std::{mem, time::Duration};
 
+use rocketmq_client::cli_bridge::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{
@@ -9,10 +10,7 @@ use super::{
     stats::{SendMode, SendStats},
     summary::{RunEnd, RunSummary},
 };
-use crate::{
-    output::{OutputFormat, json},
-    sync::{Mutex, MutexGuard},
-};
+use crate::output::{OutputFormat, json};
 
 /// Counts the sends that have ended, and buffers the lines about them until they are written.
 #[derive(Debug)]
@@ -100,7 +98,7 @@ impl ReportBuffer {
         }
     }
 
-    /// Waits until a worker waits for room. Cancel safe.
+    /// Waits until a worker is blocked by the full buffer. Cancel safe.
     pub(crate) async fn wait_until_full(&self) {
         self.full.notified().await;
     }
@@ -122,7 +120,7 @@ impl ReportBuffer {
         (mem::take(&mut contents.buffered), contents.stats.ended())
     }
 
-    /// Ends the waits for room, after the taken lines were written.
+    /// Wakes the blocked workers, once the taken lines have been written.
     pub(crate) fn written(&self) {
         self.written.notify_waiters();
     }

@@ -1,4 +1,4 @@
-//! The outcome of one send, as the report has it.
+//! The outcome of one send, as it appears in the report.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{
     output::json::{in_order, micros},
 };
 
-/// The end of one send: one line of a JSON report.
+/// The result of one send: one line of a JSON report.
 #[derive(Debug, Serialize)]
 pub(crate) struct SendEvent {
     event: &'static str,
@@ -34,7 +34,7 @@ pub(crate) struct SendEvent {
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub(crate) enum SendOutcome {
     Stored(StoredSend),
-    /// The end of a one-way send, which has no response.
+    /// A successful one-way send, which gets no response.
     Written(WrittenSend),
     Failed(FailedSend),
 }
@@ -62,7 +62,7 @@ pub(crate) struct WrittenSend {
 
 #[derive(Debug, Serialize)]
 pub(crate) struct FailedSend {
-    /// Omitted if the line was not kept.
+    /// Omitted if the input line was too long to become a message.
     #[serde(skip_serializing_if = "Option::is_none")]
     msg_id: Option<String>,
     code_id: &'static str,
@@ -93,7 +93,7 @@ struct AttemptEvent {
 }
 
 impl SendEvent {
-    /// The end of the send of message `seq`.
+    /// The result of sending message `seq`.
     pub(crate) fn new(seq: u64, ended: &Result<SendReceipt, SendError>) -> Self {
         match ended {
             Ok(receipt) => Self::stored(seq, receipt),
@@ -106,7 +106,7 @@ impl SendEvent {
         Self::with(seq, outcome, receipt.attempts(), receipt.budget()).timed(receipt.stage_clock())
     }
 
-    /// The end of the transaction with message `seq`.
+    /// The result of the transaction for message `seq`.
     pub(crate) fn of_transaction(seq: u64, ended: &Result<EndedTransaction, SendError>) -> Self {
         match ended {
             Ok(EndedTransaction { receipt, end: Err(error) }) => {
@@ -118,7 +118,7 @@ impl SendEvent {
         }
     }
 
-    /// The end of the one-way send of message `seq`.
+    /// The result of the one-way send of message `seq`.
     pub(crate) fn oneway(seq: u64, ended: &Result<OnewayReceipt, SendError>) -> Self {
         match ended {
             Ok(receipt) => {

@@ -15,7 +15,7 @@ pub(crate) struct SendStats {
     pub(crate) failed: u64,
     /// The bytes of the bodies of successful sends.
     pub(crate) bytes: u64,
-    /// The stored messages that lack a copy or a flush, by status.
+    /// Counts of stored messages that were not replicated or flushed, by status.
     pub(crate) statuses: BTreeMap<&'static str, u64>,
     /// Failed sends by stage.
     pub(crate) stages: BTreeMap<Stage, u64>,

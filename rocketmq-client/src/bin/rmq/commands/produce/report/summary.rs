@@ -11,7 +11,7 @@ use super::{
 };
 use crate::output::json::{in_order, micros};
 
-/// The end of a run, beside the outcomes of its sends.
+/// What the summary needs to know about a run, besides the outcomes of its sends.
 #[derive(Debug)]
 pub(crate) struct RunEnd {
     /// From the first send to the end of the last one.
@@ -32,7 +32,7 @@ pub(crate) struct RunSummary {
     /// The number of sends.
     messages: u64,
     outcome: OutcomeCounts,
-    /// The stored messages that lack a copy or a flush, by status. Omitted if there are none.
+    /// Counts of stored messages that were not replicated or flushed, by status. Omitted if there are none.
     #[serde(serialize_with = "in_order", skip_serializing_if = "Vec::is_empty")]
     status: Vec<(&'static str, u64)>,
     /// Failed sends by stage.

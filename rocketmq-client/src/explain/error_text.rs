@@ -5,7 +5,7 @@ use super::{
     failure::{self, Failure, Origin, TIMES},
 };
 
-/// Whether `line` may have an error text. It is quick, and also true of a line in JSON that has one.
+/// A quick test for whether `line` may contain an error message, even inside JSON.
 pub(super) fn is_possible(line: &str) -> bool {
     line.contains("RMQ-") || PEER_TEXTS.iter().chain(TEXTS).any(|(text, _)| line.contains(text))
 }

@@ -1,4 +1,4 @@
-//! What one line says of a failure.
+//! A failure parsed from one log line.
 
 use jiff::Timestamp;
 use rocketmq_transport::{Certainty, Excerpt, Stage};

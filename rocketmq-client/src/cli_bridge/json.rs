@@ -1,24 +1,21 @@
-//! The JSON form of the report.
+//! Helpers for JSON output.
 
 use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
 /// `value` as one line.
-pub(crate) fn line(value: &impl Serialize) -> Vec<u8> {
+pub fn line(value: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(value).expect("all keys of a report are strings");
     line.push(b'\n');
     line
 }
 
 /// Serializes pairs as one object, in their order.
-pub(crate) fn in_order<S: Serializer>(
-    pairs: &[(&'static str, u64)],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
+pub fn in_order<S: Serializer>(pairs: &[(&'static str, u64)], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(pairs.iter().copied())
 }
 
-pub(crate) fn micros(duration: Duration) -> u64 {
+pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -4,7 +4,8 @@ use serde::de::IgnoredAny;
 
 use super::line::{self, Line};
 
-/// Passes each line or object of a log to `report`, with the number of its first line. Its drop passes on what is left.
+/// Passes each line or JSON object of a log to `report`, with its first line number. Dropping it flushes
+/// unfinished objects.
 pub(super) struct Records<R: FnMut(u64, Line)> {
     report: R,
     number: u64,
@@ -14,7 +15,7 @@ pub(super) struct Records<R: FnMut(u64, Line)> {
 
 struct OpenObject {
     indent: usize,
-    /// With their numbers.
+    /// The object's lines, with their line numbers.
     lines: Vec<(u64, String)>,
     bytes: usize,
 }
@@ -56,13 +57,13 @@ impl<R: FnMut(u64, Line)> Records<R> {
             return self.give_up(object);
         }
         match line::parse(&json) {
-            // Such as a span of an event.
+            // Ignore unrelated nested objects, such as an event's spans.
             Line::Routine | Line::Other if !self.open.is_empty() => {}
             line => (self.report)(object.lines[0].0, line),
         }
     }
 
-    /// Reads the lines of what has turned out to be no object one by one.
+    /// Parses the lines individually, because they turned out not to form a JSON object.
     fn give_up(&mut self, object: OpenObject) {
         for (number, text) in object.lines {
             (self.report)(number, line::parse(&text));

@@ -1,4 +1,4 @@
-//! Tables for people.
+//! Plain-text tables.
 
 use std::{fmt::Display, iter};
 
@@ -7,12 +7,12 @@ use rocketmq_transport::Excerpt;
 use super::wrap::hanging;
 
 /// Lines with aligned columns, two spaces apart. A row may have more cells than the header.
-pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     padded(header, rows).iter().map(|cells| format!("{}\n", cells.concat().trim_end())).collect()
 }
 
-/// The same for a last column with long texts, which continue on further lines.
-pub(crate) fn wrapped_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+/// Like [`table`], but wraps long text in the last column.
+pub fn wrapped_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let rows = padded(header, rows);
     let rows = rows.iter().filter_map(|cells| cells.split_last());
     rows.map(|(last, others)| hanging(&others.concat(), last.trim_end())).collect()
@@ -34,17 +34,17 @@ fn padded(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Vec<Vec<S
 }
 
 /// A value that may come from a peer, on one line and without control characters.
-pub(crate) fn cell(value: impl Display) -> String {
+pub fn cell(value: impl Display) -> String {
     Excerpt::text(&value.to_string()).to_string()
 }
 
-/// The same, or a dash.
-pub(crate) fn optional_cell(value: Option<impl Display>) -> String {
+/// Like [`cell`], with a dash for `None`.
+pub fn optional_cell(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), cell)
 }
 
-/// Such values with commas between them, or a dash.
-pub(crate) fn list_cell(values: impl IntoIterator<Item = impl Display>) -> String {
+/// A comma-separated list of [`cell`] values, or a dash if there are none.
+pub fn list_cell(values: impl IntoIterator<Item = impl Display>) -> String {
     let cells: Vec<_> = values.into_iter().map(cell).collect();
     if cells.is_empty() { "-".to_owned() } else { cells.join(", ") }
 }

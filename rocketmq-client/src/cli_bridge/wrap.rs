@@ -1,11 +1,11 @@
 //! Text that fits a terminal.
 
 /// The width that reports keep to.
-pub(crate) const COLUMNS: usize = 100;
+pub const COLUMNS: usize = 100;
 
 /// The lines of `text` for a width of `columns`. A longer word gets a line of its own. A command in backticks counts as one word, so that
 /// it can be pasted.
-pub(crate) fn wrap(text: &str, columns: usize) -> Vec<String> {
+pub fn wrap(text: &str, columns: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut rest = Some(text);
     while let Some(text) = rest {
@@ -22,7 +22,7 @@ pub(crate) fn wrap(text: &str, columns: usize) -> Vec<String> {
 }
 
 /// `text` after `head`, with its further lines indented as far. Ends with a line feed.
-pub(crate) fn hanging(head: &str, text: &str) -> String {
+pub fn hanging(head: &str, text: &str) -> String {
     let indent = head.chars().count();
     let lines = wrap(text, COLUMNS.saturating_sub(indent).max(MIN_COLUMNS));
     format!("{head}{}\n", lines.join(&format!("\n{}", " ".repeat(indent))))

@@ -10,7 +10,7 @@ use super::{party::Party, warning::Warning};
 #[derive(Debug, Default)]
 pub(super) struct WarningGroups(Vec<WarningGroup>);
 
-/// This is also their object in `--output json`.
+/// Similar warnings, serialized as one object in `--output json`.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct WarningGroup {
     pub(super) warning: &'static str,
@@ -45,13 +45,13 @@ impl WarningGroups {
         }
     }
 
-    /// Takes from a `warning` without a group the names for which there is no room.
+    /// Generalizes a `warning` that would start a new group, if the limits on groups are reached.
     fn fit_limits(&self, warning: &mut Warning) {
         let is_full = self.0.len() >= MAX_NAMED_GROUPS;
         if is_full {
             (warning.group, warning.broker) = (None, None);
         }
-        // One handler with ever new texts must not use up the room of the others.
+        // A handler whose error messages all differ must not crowd out other warnings.
         if is_full || self.0.iter().filter(|group| group.has_subject_of(warning)).count() >= MAX_CAUSES {
             (warning.cause, warning.diagnosis) = (Some("others".to_owned()), None);
         }

@@ -33,7 +33,7 @@ pub(super) fn cause(failure: &Failure) -> Cause {
     })
 }
 
-/// The party of a failure that has the signs of no cause.
+/// The party to blame for a failure that matches no cause.
 fn party_of_code(code: &str) -> Party {
     match code.trim_start_matches("RMQ-") {
         "T11" | "T13" | "C11" | "C13" | "C14" | "C15" | "C16" | "C22" | "C25" => Party::Application,

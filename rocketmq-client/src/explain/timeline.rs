@@ -59,7 +59,7 @@ impl Timeline {
         });
     }
 
-    /// The points to draw, with the count of each folded line spread evenly over the time that it covers.
+    /// The points to draw, with the count of each aggregated line spread evenly over the time that it covers.
     pub(super) fn spread_points(&self) -> impl Iterator<Item = Point> {
         let own_series = self.series.iter().filter(|(series, _)| series.origin == Origin::RequestLine);
         let groups: HashMap<_, _> = own_series.map(|(series, index)| (*index, series.group)).collect();
@@ -78,8 +78,9 @@ impl Timeline {
         })
     }
 
-    /// Widens the intervals until half of the room is free. That ends: the widest leave two points of each series, with and without
-    /// a time, and the limits for groups and topics allow fewer than 32,768 series.
+    /// Widens the intervals until half the capacity is free. This terminates: the widest interval leaves two
+    /// points per series, with and without a time, and the group and topic limits allow fewer than 32,768
+    /// series.
     fn merge(&mut self) {
         self.points.sort_unstable_by_key(|point| (point.series, point.time));
         self.resolution_ms = self.resolution_ms.max(1);
@@ -118,8 +119,8 @@ impl Point {
     }
 }
 
-/// When the failures of a folded line at `end` began: at the previous line of its group. `lines` are the
-/// sorted times of that group's lines, each with whether it is folded.
+/// The start of the period covered by an aggregated line at `end`, which is the time of the group's previous
+/// line. `lines` holds the sorted times of the group's lines, and whether each is aggregated.
 fn window_start(lines: &[(i64, bool)], end: i64) -> i64 {
     let earliest = end - LogThrottle::<(), ()>::MAX_WINDOW.as_millis() as i64;
     let earlier = &lines[..lines.partition_point(|line| *line < (end, true))];
@@ -129,11 +130,12 @@ fn window_start(lines: &[(i64, bool)], end: i64) -> i64 {
     previous.map_or(earliest, |(time, _)| earliest.max(*time))
 }
 
-/// Folded lines that are closer than the client's shortest window do not follow each other.
+/// Aggregated lines closer together than the client's shortest window cannot be consecutive lines of one
+/// client.
 const SIMULTANEOUS_MS: i64 = 900;
 /// Bounds the search for the previous line.
 const MAX_SIMULTANEOUS: usize = 1000;
-/// The shortest distance between the points of a folded line.
+/// The minimum spacing of an aggregated line's points.
 const MIN_STEP_MS: i64 = 10;
 /// 9 MiB.
 const MAX_POINTS: usize = 1 << 17;

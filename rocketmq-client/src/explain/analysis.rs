@@ -53,7 +53,7 @@ pub(super) struct GroupKey {
 pub(super) struct Group {
     pub(super) key: GroupKey,
     pub(super) cause: Cause,
-    /// The first of the failures that say most.
+    /// The most informative failure, or the first among equals.
     pub(super) example: Failure,
     pub(super) in_request_lines: Counts,
     pub(super) in_error_texts: Counts,
@@ -67,7 +67,7 @@ pub(super) struct Group {
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) all: u64,
-    /// Those with the certainty `Unknown`, or without a certainty.
+    /// Failures whose certainty is `Unknown` or missing.
     pub(super) unknown: u64,
 }
 

@@ -1,17 +1,17 @@
-//! The texts for the codes of failures. `tests/matrix` includes this file to make `docs/errors.md`.
+//! The texts for the codes of failures. `tests/matrix` generates `docs/errors.md` from this module.
 
 #[derive(Debug)]
-pub(crate) struct CodeText {
-    pub(crate) code: &'static str,
-    pub(crate) meaning: &'static str,
+pub struct CodeText {
+    pub code: &'static str,
+    pub meaning: &'static str,
     /// What a developer can do in the program.
-    pub(crate) developer: &'static str,
+    pub developer: &'static str,
     /// What an operator should check.
-    pub(crate) operator: &'static str,
+    pub operator: &'static str,
 }
 
 /// All codes in order.
-pub(crate) const CODES: [CodeText; 39] = [
+pub const CODES: [CodeText; 39] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",

@@ -1,11 +1,11 @@
-//! Each warning that the library writes beside the lines of failed requests, and what to do next.
+//! Every warning that the library logs, other than failed requests, and what to do about it.
 
 use super::party::Party::{
     self, Application, Broker, BrokerOrNetwork, Client, NameServer, NameServerOrNetwork, Unknown,
 };
 
-/// The words that the message begins with, the party unless the line shows another, and the next step. The fields of the line fill the
-/// placeholders of its commands. If two entries match at the same place, the first applies.
+/// The start of the log message, the party to blame by default, and the next step. The line's fields fill the
+/// placeholders in commands. If two entries match at the same position, the first wins.
 pub(super) type WarningKind = (&'static str, Party, &'static str);
 
 /// For a warning of ours that has no entry, such as one of a later version.

@@ -11,7 +11,7 @@ use super::{
     failure::Failure,
     party::Party,
 };
-use crate::{output::json::in_order, placeholders::fill};
+use crate::{cli_bridge::json::in_order, observe::command::fill};
 
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename = "group")]
@@ -31,7 +31,7 @@ pub(super) struct Explanation<'a> {
     pub(super) last: Option<String>,
     #[serde(serialize_with = "in_order")]
     pub(super) stages_ms: Vec<(&'static str, u64)>,
-    // The rest is of one failure of the group.
+    // The remaining fields describe one example failure.
     code_id: &'static str,
     pub(super) example: String,
     pub(super) evidence: Vec<String>,

@@ -19,7 +19,7 @@ use super::{
 /// What a line of a log is.
 #[derive(Debug)]
 pub(super) enum Line {
-    /// With the warning of the client whose error it is, if there is one.
+    /// A failure, with the client warning that reported it, if any.
     Failure(Box<Failure>, Option<Box<Warning>>),
     /// It looks like a failure or a warning of the client but cannot be parsed, or it is too long.
     Unreadable,
@@ -77,7 +77,7 @@ fn of_logfmt(line: &str, depth: usize) -> Option<Line> {
     Some(of_json(&fields.to_json(), depth).at(|| time::find(head)))
 }
 
-/// The text of a row of CSV, whose cells have each quote twice. `None` if `line` is none.
+/// Undoes the doubled quotes of a CSV row. Returns `None` if `line` does not look like CSV.
 fn without_doubled_quotes(line: &str) -> Option<String> {
     let opens = |start: &str| {
         line.match_indices(start)
@@ -86,7 +86,7 @@ fn without_doubled_quotes(line: &str) -> Option<String> {
     ["=\"\"", "{\"\"", " \"\""].into_iter().any(opens).then(|| line.replace("\"\"", "\""))
 }
 
-/// The object that `json` is. In a row of CSV, further cells may follow it.
+/// Parses `json` as one object. In a CSV row, further cells may follow it.
 fn object(json: &str, is_row: bool) -> Option<Map<String, Value>> {
     let mut objects = Deserializer::from_str(json).into_iter();
     let object = objects.next()?.ok()?;

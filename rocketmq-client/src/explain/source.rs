@@ -62,7 +62,7 @@ impl LogLines {
 }
 
 /// Checks that `input` exists, without opening it: it may be a pipe.
-pub(super) fn check(input: &Path) -> io::Result<()> {
+pub fn check(input: &Path) -> io::Result<()> {
     if input != Path::new(STDIN) && pasted(input).is_none() && input.metadata()?.is_dir() {
         return Err(io::ErrorKind::IsADirectory.into());
     }
@@ -70,7 +70,7 @@ pub(super) fn check(input: &Path) -> io::Result<()> {
 }
 
 /// The name of `input` in messages.
-pub(super) fn name(input: &Path) -> String {
+pub fn name(input: &Path) -> String {
     match pasted(input) {
         Some(_) => "the argument".to_owned(),
         None if input == Path::new(STDIN) => "standard input".to_owned(),
@@ -118,6 +118,6 @@ fn peek(mut reader: Box<dyn Read>) -> io::Result<(Vec<u8>, Box<dyn Read>)> {
 }
 
 /// The file name of standard input.
-pub(super) const STDIN: &str = "-";
+pub const STDIN: &str = "-";
 /// Several times the longest line of the client, whose message has at most 8,000 characters.
 const MAX_LINE_BYTES: usize = 128 << 10;

@@ -1,4 +1,4 @@
-//! What a line says of a warning of the client.
+//! Parses the client's warnings.
 
 use jiff::Timestamp;
 use rocketmq_transport::Excerpt;
@@ -12,9 +12,9 @@ use super::{
     time,
     warning_kinds::{self, FALLS_BEHIND, OFFSETS_FAILED, OTHER, UNHEALTHY, WarningKind, find},
 };
-use crate::placeholders::fill_all;
+use crate::observe::command::fill_all;
 
-/// Its texts are excerpts: bounded, and without control characters.
+/// A parsed warning. Its strings are bounded in length and free of control characters.
 #[derive(Clone, Debug)]
 pub(super) struct Warning {
     /// The words that its message begins with.

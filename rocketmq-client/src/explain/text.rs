@@ -8,7 +8,7 @@ use super::{
     finding::{Finding, Part},
     warning_groups::WarningGroup,
 };
-use crate::output::{
+use crate::cli_bridge::{
     table::wrapped_table,
     wrap::{hanging, wrap},
 };
@@ -37,7 +37,8 @@ pub(super) fn report(analysis: &Analysis) -> String {
     parts.join("\n")
 }
 
-/// The items that are printed. Each kind of warning is among them, since a single line can tell of a loss.
+/// Selects the items to print. Every kind of warning is included, because a single line can report lost
+/// messages.
 fn largest<'a, T>(ranked: &'a [T], part: impl Fn(&'a T) -> &'a Part<'a>) -> Vec<&'a T> {
     let mut counts = BTreeMap::new();
     let within_limits = ranked.iter().filter(|item| {
@@ -173,7 +174,7 @@ fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The number of groups of failures that are explained, and of those of one kind of warning.
+/// How many groups of failures the report explains. [`MAX_OF_A_KIND`] is the limit for each kind of warning.
 pub(super) const MAX_GROUPS: usize = 20;
 const MAX_OF_A_KIND: usize = 10;
 const BAR_COLUMNS: usize = 40;

@@ -1,16 +1,16 @@
-//! Whose fault a finding is. `tests/matrix` includes this file to make `docs/errors.md`.
+//! Whose fault a finding is. `tests/matrix` generates `docs/errors.md` from this module.
 
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 /// The party to look at first, or the two that a log cannot tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Party {
-    /// Its handlers, messages and settings, and what its operators have done.
+pub enum Party {
+    /// The application's handlers, messages and settings, or an action by its operators.
     Application,
-    /// Its limits, its runtime and its machine.
+    /// The client's limits, runtime or host.
     Client,
     Network,
-    /// Also a proxy in front of one.
+    /// A broker, or a proxy in front of it.
     Broker,
     NameServer,
     /// A TLS certificate of either side.
@@ -22,7 +22,7 @@ pub(crate) enum Party {
 }
 
 impl Party {
-    pub(crate) const fn in_words(self) -> &'static str {
+    pub const fn in_words(self) -> &'static str {
         match self {
             Self::Application => "the application",
             Self::Client => "this client",

@@ -1,4 +1,4 @@
-//! The causes of failures, and their signs in a log. `tests/matrix` includes this file to make `docs/errors.md`.
+//! The causes of failures, and their signs in a log. `tests/matrix` generates `docs/errors.md` from this module.
 
 use rocketmq_transport::Stage;
 
@@ -9,24 +9,24 @@ use super::party::Party::{
 };
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cause {
+pub struct Cause {
     /// The name in reports. Scripts depend on it.
-    pub(crate) id: &'static str,
-    pub(crate) party: Party,
+    pub id: &'static str,
+    pub party: Party,
     /// A failure has one of these codes, and all of the signs.
-    pub(crate) codes: &'static [&'static str],
-    pub(crate) signs: &'static [Sign],
-    pub(crate) text: &'static str,
-    /// The underlying causes that leave the same line.
-    pub(crate) candidates: &'static [&'static str],
-    pub(crate) remedy: &'static str,
+    pub codes: &'static [&'static str],
+    pub signs: &'static [Sign],
+    pub text: &'static str,
+    /// Possible root causes that produce identical log lines.
+    pub candidates: &'static [&'static str],
+    pub remedy: &'static str,
     /// The next command, with the placeholders `TOPIC` and `CODE`.
-    pub(crate) command: &'static str,
+    pub command: &'static str,
 }
 
 /// A condition on a failure. One item of a list has to match.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Sign {
+pub enum Sign {
     /// The reason, in lower case, contains this.
     Text(&'static [&'static str]),
     /// The peer responded with this code.
@@ -35,14 +35,14 @@ pub(crate) enum Sign {
     WaitedIn(&'static [Stage]),
     /// The value of `received_since_written`.
     Received(bool),
-    /// It has `peer_late_ms`.
+    /// The line contains `peer_late_ms`.
     PeerLate,
     /// `client_stalled_ms` is at least a quarter of `elapsed_ms`.
     Stalled,
 }
 
 /// The first cause that matches applies. Without one, the text of the code explains the failure.
-pub(crate) const CAUSES: &[Cause] = &[
+pub const CAUSES: &[Cause] = &[
     Cause {
         id: "client-stalled",
         party: Client,
@@ -340,7 +340,8 @@ pub(crate) const CAUSES: &[Cause] = &[
         remedy: "Take queues from a current route.",
         command: ROUTE,
     },
-    // This precedes the steps of a dial, since each of them can fail for this reason.
+    // This must precede the other connection failures, because any step of connecting can fail for this
+    // reason.
     Cause {
         id: "no-local-resources",
         party: Client,
@@ -607,7 +608,8 @@ pub(crate) const CAUSES: &[Cause] = &[
         remedy: "The line with the target `rocketmq::request` says more: see `received_since_written`.",
         command: DOCTOR,
     },
-    // For a text without a stage. As for each failure without signs, the name is the code.
+    // The fallback for an error message without a stage. Like every undiagnosed failure, it is named after
+    // its code.
     Cause {
         id: "RMQ-T01",
         party: BrokerOrNetwork,
@@ -624,5 +626,5 @@ const PACKETS_DROPPED: &str = "a firewall or the network drops the packets";
 const PEER_ENDED: &str = "the peer was killed, stopped or restarted";
 const CLUSTER: &str = "rmq cluster";
 const DOCTOR: &str = "rmq doctor --topic TOPIC";
-pub(crate) const EXPLAIN: &str = "rmq explain CODE";
+pub(super) const EXPLAIN: &str = "rmq explain CODE";
 const ROUTE: &str = "rmq route --topic TOPIC";

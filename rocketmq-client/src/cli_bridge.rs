@@ -1,0 +1,42 @@
+//! Internals that the library shares with `rmq`, which is compiled as a separate crate. Not part of the stable API.
+
+pub mod json;
+pub mod table;
+pub mod wrap;
+
+pub use std::sync::MutexGuard;
+
+use crate::{compatibility::Feature, observe::command, runtime::sync};
+
+/// The library's mutex, which ignores poisoning.
+#[derive(Debug)]
+pub struct Mutex<T>(sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub const fn new(value: T) -> Self {
+        Self(sync::Mutex::new(value))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock()
+    }
+
+    pub fn into_inner(self) -> T {
+        self.0.into_inner()
+    }
+}
+
+/// Fills in the placeholders, such as `TOPIC`, of each `rmq` command that `text` quotes in backticks.
+pub fn fill_all(text: &str, values: &[(&str, Option<&str>)]) -> String {
+    command::fill_all(text, values)
+}
+
+/// Applies `change` to each `rmq` command that `text` quotes in backticks.
+pub fn map_commands(text: &str, change: impl Fn(&str) -> String) -> String {
+    command::map_commands(text, change)
+}
+
+/// The version-dependent broker features that `rmq doctor` reports, each with the release that introduced it.
+pub fn broker_features() -> impl Iterator<Item = (&'static str, String)> {
+    Feature::ALL.iter().map(|feature| (feature.name, feature.since.to_string()))
+}
