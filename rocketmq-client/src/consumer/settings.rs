@@ -91,8 +91,8 @@ impl ConsumerSettings {
             _ => {}
         }
         check_topic(&self.namespace.qualify(&self.topic)).map_err(BuildError::Topic)?;
-        let filter_rule = "must have tags that are not blank and hold neither * alone nor ||, or an expression \
-                           that is not blank; as a text, it is like `*`, `paid || shipped`, `tags: on hold` or `sql: amount > 5.0`";
+        let filter_rule = "must have tags that are not blank, are not * and do not contain ||, or an expression \
+                           that is not blank; in text form, for example `*`, `paid || shipped`, `tags: on hold` or `sql: amount > 5.0`";
         check("filter", self.filter.is_valid(), filter_rule)?;
         check("poll_time", self.poll_time <= Duration::from_secs(30), "must be at most 30 s")?;
         check("process_timeout", !self.process_timeout.is_zero(), "must be longer than zero")?;

@@ -14,7 +14,7 @@ use crate::{consumer::error::ReceiveError, runtime::tasks::joined};
 ///
 /// The task runs until its consumer is closed or a permanent error occurs, even if this handle is dropped. Awaiting the handle returns the result of [`run`](crate::MessageConsumer::run), or [`ReceiveError::Closed`] if the task was aborted. Awaiting is cancel safe.
 #[derive(Debug)]
-#[must_use = "a permanent error ends the run, and only this handle and the log tell of it"]
+#[must_use = "a permanent error ends the run, and only this handle and the log report it"]
 pub struct RunHandle(JoinHandle<Result<ConsumerReport, ReceiveError>>);
 
 impl RunHandle {

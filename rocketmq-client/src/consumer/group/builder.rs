@@ -323,7 +323,7 @@ impl GroupConsumerBuilder {
             async move {
                 match chosen.await {
                     Ok(Some(QueuePosition::Offset(offset @ ..0))) => {
-                        Err(format!("it has returned the negative offset {offset}"))
+                        Err(format!("the callback returned the negative offset {offset}"))
                     }
                     chosen => chosen.map_err(|error| describe_error(&error)),
                 }
@@ -359,7 +359,7 @@ impl GroupConsumerBuilder {
         let is_within =
             |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
         fetch.check()?;
-        check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must be no negative offset")?;
+        check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must not be negative")?;
         check("max_span", fetch.max_span != Some(0), "must be at least 1")?;
         check("handover_timeout", is_within(&settings.handover_timeout, 30), "must be 1 ms to 30 s")?;
         check("rebalance_interval", is_within(&settings.rebalance_interval, 20), "must be 1 ms to 20 s")?;
@@ -376,7 +376,7 @@ impl GroupConsumerBuilder {
         check(
             "subscribe",
             !has_retries,
-            "must name no retry topic: that of the group is received in any case",
+            "must not name a retry topic: the group's retry topic is read automatically",
         )?;
         let subscribed =
             self.subscriptions.iter().cloned().map(|(topic, filter)| self.common.for_topic(topic, filter));

@@ -262,7 +262,7 @@ impl PopConsumerBuilder {
     pub(super) fn check(&self) -> Result<(), BuildError> {
         self.common.check(validate::topic)?;
         let is_retry = self.common.topic.starts_with(RETRY_PREFIX);
-        check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
+        check("topic", !is_retry, "must not be a retry topic, which only a pull consumer can receive")?;
         let invisible_times = MIN_INVISIBLE_TIME..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
         self.retry.check()?;

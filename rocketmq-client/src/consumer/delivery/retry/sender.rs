@@ -276,7 +276,7 @@ fn is_refusal(error: &OperationError) -> bool {
 }
 
 fn no_body() -> OperationError {
-    let reason = std::io::Error::other("it has no body to copy, and its broker cannot take it back");
+    let reason = std::io::Error::other("the message has no body to copy, and cannot be sent back");
     OperationError::Unreadable { content: "record", reason: Arc::new(reason) }
 }
 

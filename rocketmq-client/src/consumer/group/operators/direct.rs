@@ -44,7 +44,7 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
             result = Some(outcome);
         }
     }
-    let remark = result.ok_or("the request has no message")?.err();
+    let remark = result.ok_or("the request contains no message")?.err();
     Ok(ConsumedDirectly {
         consume_result: match remark.as_deref() {
             None => ConsumeResult::Success,
