@@ -67,7 +67,7 @@ macro_rules! features {
 }
 
 features! {
-    OFFSET_DELETION = (4, 9, 0), "deleting the offsets of a group", "a new group of this name continues at them, so reset them";
+    OFFSET_DELETION = (4, 9, 0), "deleting the offsets of a group", "a new group with this name would resume at the old offsets, so reset them";
     DEAD_LETTER_READS = (4, 9, 2), "reading a new topic of dead letters", "make it readable with mqadmin updateTopicPerm -p 6";
     CODECS = (4, 9, 4), "reading LZ4 and zstd in Java", "Java consumers of that version drop such a message and the rest of its response without an error, so use zlib if there are any";
     CLUSTER_DELETION = (4, 9, 4), "deleting a topic in one cluster", "";
@@ -82,7 +82,7 @@ features! {
     UPPER_BOUNDARY = (5, 1, 4), "the upper boundary of a search", "";
     ORDERED_BATCH_ACK = (5, 1, 4), "several acks of ordered messages in one request", "";
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
-    PRIORITY = (5, 4, 0), "a priority", "the message is delivered as any other";
+    PRIORITY = (5, 4, 0), "a priority", "the message is delivered like any other";
 }
 
 /// The server does not support an operation, so nothing was sent. The error message names the required
@@ -121,7 +121,7 @@ impl fmt::Display for UnsupportedFeature {
                 if remedy.is_empty() { Ok(()) } else { write!(f, "; {remedy}") }
             }
             Lack::RepliesAtProxy => {
-                f.write_str("the proxy does not pass replies to requests on; use the name servers behind it")
+                f.write_str("the proxy does not forward replies to requests; use the name servers behind it")
             }
         }
     }

@@ -49,7 +49,7 @@ pub enum AdminError {
         peer: Peer,
     },
     /// The name of the consumer group is invalid.
-    #[error("the consumer group is invalid: it has 1 to 255 letters, digits, %, |, _ and -")]
+    #[error("the consumer group is invalid: it must consist of 1 to 255 letters, digits, %, |, _ and -")]
     InvalidGroup,
     /// The consumer group does not exist. The text is its name, or `NAME at broker NAME`.
     #[error("consumer group not found: {0}")]
@@ -63,7 +63,7 @@ pub enum AdminError {
     Broker(Box<PeerFailure>),
     /// A broker before 5.2 did not notify the running members of the [reset of this
     /// queue](crate::ResetPoint::Offset), so their commits undo it.
-    #[error("the commits of running members undo the reset of {0}: stop the members, and repeat it")]
+    #[error("the commits of running members undo the reset of {0}: stop the members, and reset again")]
     ResetUndone(MessageQueue),
 }
 

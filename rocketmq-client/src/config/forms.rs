@@ -69,7 +69,7 @@ impl<I> Forms<I, NoTable> {
 
 impl<'de> Deserialize<'de> for NoTable {
     fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        Err(Error::invalid_type(Unexpected::Map, &"a text, or a list of texts"))
+        Err(Error::invalid_type(Unexpected::Map, &"a string, or a list of strings"))
     }
 }
 

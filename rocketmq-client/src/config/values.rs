@@ -181,13 +181,15 @@ pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfi
         (None, true) => TlsConfig::new().accept_any_certificate(),
         (Some(file), false) => TlsConfig::new().root_certificates(file),
         (Some(_), true) => {
-            return Err(Error::custom("`root_certificates` and `accept_any_certificate` exclude each other"));
+            return Err(Error::custom(
+                "`root_certificates` and `accept_any_certificate` are mutually exclusive",
+            ));
         }
     };
     match (table.client_certificate, table.client_key) {
         (Some(certificate), Some(key)) => tls = tls.client_certificate(certificate, key),
         (None, None) => {}
-        _ => return Err(Error::custom("`client_certificate` and `client_key` need each other")),
+        _ => return Err(Error::custom("`client_certificate` and `client_key` must be set together")),
     }
     if let Some(name) = table.server_name {
         tls = tls.server_name(name);
@@ -228,7 +230,7 @@ pub(super) fn compression<'de, D: Deserializer<'de>>(input: D) -> Result<Option<
 }
 
 pub(super) fn auto_batch<'de, D: Deserializer<'de>>(input: D) -> Result<Option<AutoBatch>, D::Error> {
-    let switch = Switch::<AutoBatchTable>::read(input, "true, false, or a table of the settings of batches")?;
+    let switch = Switch::<AutoBatchTable>::read(input, "true, false, or a table of batch settings")?;
     Ok(switch.into_table()?.map(Into::into))
 }
 

@@ -154,7 +154,7 @@ impl ClientSettings {
         };
         let is_valid = |character| character != '%' && validate::is_name_character(character);
         if name.is_empty() || !name.chars().all(is_valid) {
-            let reason = "must have letters, digits, |, _ and - only";
+            let reason = "must consist of letters, digits, |, _ and - only";
             return Err(BuildError::Setting { setting: "namespace", reason });
         }
         Ok(Namespace::new(name))

@@ -101,7 +101,9 @@ impl EmbeddedBroker {
                 format!("queue {} of {} at {}", queue.queue_id, queue.topic, self.names[queue.broker]);
             return Some(match committed {
                 Some(_) => format!("the message at offset {offset} in {place} is not committed"),
-                None => format!("it has no offset in {place}; its consumer may not run, or may broadcast"),
+                None => {
+                    format!("it has no offset in {place}; its consumer may not be running, or may broadcast")
+                }
             });
         }
         if let Some(due) = state.scheduled.first_due(|message| subscription.includes_delayed(state, message))

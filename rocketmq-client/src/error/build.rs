@@ -22,7 +22,7 @@ pub enum BuildError {
         length: usize,
     },
     /// The producer group contains a character that is not allowed.
-    #[error("the producer group holds {character:?}; letters, digits, %, |, _ and - are allowed")]
+    #[error("the producer group contains {character:?}; letters, digits, %, |, _ and - are allowed")]
     GroupCharacter {
         /// The first such character.
         character: char,
@@ -34,15 +34,13 @@ pub enum BuildError {
     #[error("the consumer group {DEFAULT_CONSUMER_GROUP} is reserved")]
     ConsumerGroupReserved,
     /// The name of the consumer group is invalid.
-    #[error("the consumer group is invalid: it has 1 to 255 letters, digits, %, |, _ and -")]
+    #[error("the consumer group is invalid: it must consist of 1 to 255 letters, digits, %, |, _ and -")]
     ConsumerGroup,
     /// The client already has a consumer for this group and topic, with a different filter or ordering.
-    #[error(
-        "the client has a consumer of the group with another filter or order for the topic: all must have the same"
-    )]
+    #[error("the client already consumes this topic in this group with a different filter or ordering")]
     ConsumerGroupInUse,
     /// No name server is set.
-    #[error("no name server is given")]
+    #[error("no name server is configured")]
     NoNameServer,
     /// The address of a name server is invalid.
     #[error("a name server cannot be used: {0}")]
@@ -82,7 +80,7 @@ pub enum BuildError {
     Tls(TlsConfigError),
     /// A client setting was set on a producer that uses an existing [`Client`](crate::Client). Set it on the
     /// client's builder instead.
-    #[error("{setting} is a setting of the client, which exists already")]
+    #[error("{setting} is a client setting: set it on the client's builder")]
     ClientSetting {
         /// The name of the setting.
         setting: &'static str,

@@ -149,9 +149,9 @@ enum Reason {
     Length(usize),
     #[error("{0:?} is not a hexadecimal digit")]
     Digit(char),
-    #[error("the broker would have the port {0}")]
+    #[error("it encodes the invalid port {0}")]
     Port(u32),
-    #[error("the position in the log would be {0}")]
+    #[error("it encodes the negative log offset {0}")]
     LogOffset(i64),
 }
 
@@ -249,8 +249,8 @@ mod tests {
             ("", "\"\" is not a message id: it has 0 characters instead of 32 or 56"),
             ("0A0000010000XA9F0000000000001000", "'X' is not a hexadecimal digit"),
             ("+A00000100002A9F0000000000001000", "'+' is not a hexadecimal digit"),
-            ("0A00000104D2ABCD1234000003E80007", "the broker would have the port 80915405"),
-            ("0A00000100002A9FF000000000001000", "the position in the log would be -"),
+            ("0A00000104D2ABCD1234000003E80007", "it encodes the invalid port 80915405"),
+            ("0A00000100002A9FF000000000001000", "it encodes the negative log offset -"),
         ] {
             let error = offset_message_id(text).unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");

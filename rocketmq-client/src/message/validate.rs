@@ -24,13 +24,13 @@ pub enum MessageError {
         limit: usize,
     },
     /// The topic contains a character that is not allowed.
-    #[error("the topic holds {character:?}; letters, digits, %, |, _ and - are allowed")]
+    #[error("the topic contains {character:?}; letters, digits, %, |, _ and - are allowed")]
     TopicCharacter {
         /// The first such character.
         character: char,
     },
     /// The topic is reserved for brokers.
-    #[error("the topic {topic} belongs to the brokers")]
+    #[error("the topic {topic} is reserved for brokers")]
     TopicForbidden {
         /// The topic.
         topic: &'static str,
@@ -51,10 +51,10 @@ pub enum MessageError {
     #[error("the tag is blank")]
     TagBlank,
     /// The tag contains U+0001 or U+0002.
-    #[error("the tag holds a separator (U+0001 or U+0002)")]
+    #[error("the tag contains a separator (U+0001 or U+0002)")]
     TagSeparator,
     /// A key contains U+0001 or U+0002.
-    #[error("key {index} holds a separator (U+0001 or U+0002)")]
+    #[error("key {index} contains a separator (U+0001 or U+0002)")]
     Key {
         /// The index of the key, from 0.
         index: usize,
@@ -69,7 +69,7 @@ pub enum MessageError {
         name: String,
     },
     /// The name or the value of a property contains U+0001 or U+0002.
-    #[error("property {:?} holds a separator (U+0001 or U+0002)", Excerpt::name(name))]
+    #[error("property {:?} contains a separator (U+0001 or U+0002)", Excerpt::name(name))]
     PropertySeparator {
         /// The name of the property.
         name: String,
@@ -100,13 +100,13 @@ pub enum MessageError {
         reason: &'static str,
     },
     /// A transactional message has a delay.
-    #[error("the message of a transaction cannot have a delay ({property})")]
+    #[error("a transactional message cannot have a delay ({property})")]
     TransactionDelay {
         /// The property that sets the delay.
         property: &'static str,
     },
     /// A message cannot be replied to, because it was not sent as a request.
-    #[error("the received message is no request: it has no property {property}")]
+    #[error("the received message is not a request: it has no {property} property")]
     NoRequest {
         /// The missing property.
         property: &'static str,
@@ -124,7 +124,7 @@ pub enum MessageError {
     #[error("a submitted message needs a sharding key")]
     ShardingKeyMissing,
     /// The name of a light message queue in the property `INNER_MULTI_DISPATCH` contains `/` or `\`. Brokers use it as the name of a folder.
-    #[error("a name in the property {LIGHT_QUEUES} holds a slash or a backslash")]
+    #[error("a name in the {LIGHT_QUEUES} property contains a slash or a backslash")]
     LightQueueName,
     /// The producer's [selector](crate::ProducerBuilder::queue_selector) could not select a queue for the
     /// sharding key.

@@ -39,7 +39,7 @@ pub enum OffsetError {
     #[error("{0}")]
     InvalidTopic(MessageError),
     /// The name of the consumer group is invalid.
-    #[error("the consumer group is invalid: it has 1 to 255 letters, digits, %, |, _ and -")]
+    #[error("the consumer group is invalid: it must consist of 1 to 255 letters, digits, %, |, _ and -")]
     InvalidGroup,
     /// The offset to commit is negative.
     #[error("the offset {0} is negative")]

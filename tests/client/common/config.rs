@@ -100,10 +100,10 @@ fn tables_keep_the_defaults_of_missing_keys_and_reject_unknown_ones() {
     assert_eq!(transport.max_idle, TransportConfig::default().max_idle);
     rejects::<ProducerConfig>(json!({"auto_batch": {"delay": "1s"}}), "unknown field `delay`");
     rejects::<ClientConfig>(json!({"tls": {"ca": "a"}}), "unknown field `ca`");
-    rejects::<ClientConfig>(json!({"tls": {"client_key": "a"}}), "need each other");
+    rejects::<ClientConfig>(json!({"tls": {"client_key": "a"}}), "must be set together");
     rejects::<ClientConfig>(
         json!({"tls": {"root_certificates": "a", "accept_any_certificate": true}}),
-        "exclude",
+        "mutually exclusive",
     );
 }
 

@@ -106,7 +106,7 @@ fn a_forwarded_message_has_neither_the_delivery_time_nor_the_light_queues_of_its
 fn the_name_of_a_light_queue_is_no_path() {
     for names in ["%LMQ%a,%LMQ%b/c", "%LMQ%a\\b"] {
         let error = message().with_property("INNER_MULTI_DISPATCH", names).unwrap_err();
-        assert!(error.to_string().contains("holds a slash"), "{error}");
+        assert!(error.to_string().contains("contains a slash"), "{error}");
     }
 }
 

@@ -70,7 +70,9 @@ impl fmt::Display for UncheckedReason {
             Self::NoReport => f.write_str("it reports no offsets, as POP and pull consumers do"),
             Self::Failed(error) => error.fmt(f),
             Self::Left => f.write_str("it has left the group"),
-            Self::Inconclusive => f.write_str("it was not seen to go back, but may have caught up again"),
+            Self::Inconclusive => {
+                f.write_str("no rewind was observed, but it may have rewound and caught up")
+            }
         }
     }
 }

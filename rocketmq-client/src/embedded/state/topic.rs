@@ -26,7 +26,7 @@ impl TopicName {
         validate::topic(name).map_err(|error| RequestRefusal::invalid_parameter(error.to_string()))?;
         if SYSTEM_TOPICS.contains(&name) || name.starts_with(SYSTEM_PREFIX) {
             return Err(RequestRefusal::invalid_parameter(format!(
-                "the topic {name} belongs to the brokers"
+                "the topic {name} is reserved for brokers"
             )));
         }
         Ok(Self(name.into()))
@@ -36,7 +36,7 @@ impl TopicName {
     /// longer than other names.
     pub(crate) fn of_group(name: &str) -> Result<Self, RequestRefusal> {
         if name.len() > MAX_GROUP_TOPIC_BYTES || !name.chars().all(validate::is_name_character) {
-            let remark = format!("{name} is no topic of a consumer group");
+            let remark = format!("{name} is not a valid retry or dead-letter topic");
             return Err(RequestRefusal::invalid_parameter(remark));
         }
         Ok(Self(name.into()))
@@ -140,10 +140,10 @@ mod tests {
     fn invalid_names_and_system_topics_are_refused_with_the_rule_they_break() {
         for (name, reason) in [
             ("", "blank"),
-            ("a.b", "holds '.'"),
-            ("TBW102", "belongs to the brokers"),
-            ("rmq_sys_x", "belongs to the brokers"),
-            ("SELF_TEST_TOPIC", "belongs to the brokers"),
+            ("a.b", "contains '.'"),
+            ("TBW102", "is reserved for brokers"),
+            ("rmq_sys_x", "is reserved for brokers"),
+            ("SELF_TEST_TOPIC", "is reserved for brokers"),
         ] {
             let refusal = TopicName::new(name).expect_err(name);
             assert!(refusal.remark.contains(reason), "{name}: {refusal:?}");

@@ -265,7 +265,7 @@ async fn an_impossible_request_is_refused_with_the_reason() {
         (PopRequest { max_messages: 33, ..pop("g") }, 29, "maxMsgNums is 33"),
         (PopRequest { max_messages: -1, ..pop("g") }, 29, "maxMsgNums is -1"),
         (PopRequest { expression_type: "SQL92".into(), ..pop("g") }, 1, "SQL92"),
-        (PopRequest { group: "a b".into(), ..pop("g") }, 29, "no topic of a consumer group"),
+        (PopRequest { group: "a b".into(), ..pop("g") }, 29, "not a valid retry"),
     ] {
         let response = client.call(code::POP_MESSAGE, &bad, "").await;
         let remark = response.remark().unwrap_or_default().into_owned();

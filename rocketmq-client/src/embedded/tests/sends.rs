@@ -83,8 +83,8 @@ async fn an_invalid_send_is_refused_with_the_code_of_a_real_broker_and_stores_no
         (good.clone(), "", 1, "no body"),
         (good.clone(), "12345", 13, "msg body length limit 4B"),
         (SendRequest { queue_id: 2, ..good.clone() }, "b", 29, "queueId[2] is illegal"),
-        (SendRequest { topic: "a.b".into(), ..good.clone() }, "b", 29, "holds '.'"),
-        (SendRequest { topic: "TBW102".into(), ..good.clone() }, "b", 29, "belongs to the brokers"),
+        (SendRequest { topic: "a.b".into(), ..good.clone() }, "b", 29, "contains '.'"),
+        (SendRequest { topic: "TBW102".into(), ..good.clone() }, "b", 29, "is reserved for brokers"),
         (
             SendRequest { topic: "u".into(), default_topic: "t".into(), ..good.clone() },
             "b",

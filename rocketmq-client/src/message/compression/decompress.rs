@@ -16,7 +16,7 @@ use super::{
 pub(crate) enum DecompressError {
     #[error("unknown compression type {0}")]
     UnknownType(i32),
-    #[error("the body has more than {max} bytes after its decompression")]
+    #[error("the decompressed body exceeds {max} bytes")]
     TooLarge { max: usize },
     #[error("the body is not valid {format}")]
     Corrupt { format: &'static str, source: io::Error },

@@ -85,13 +85,13 @@ pub(crate) fn size_bound(message: &Message) -> usize {
 /// Why `message` cannot be in a batch with `first`.
 fn difference(first: &Message, message: &Message) -> Option<&'static str> {
     if message.topic() != first.topic() {
-        return Some("it has another topic than the first one");
+        return Some("its topic differs from the first message's");
     }
     if message.topic().starts_with(RETRY_PREFIX) {
         return Some("brokers refuse batches for retry topics");
     }
     if message.sharding_key() != first.sharding_key() {
-        return Some("it has another sharding key than the first one");
+        return Some("its sharding key differs from the first message's");
     }
     message.delay_property().map(|_| "it has a delay")
 }
