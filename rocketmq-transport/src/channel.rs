@@ -1,4 +1,7 @@
-//! The path of a request from admission to its connection.
+//! Channels. A channel is the long-lived link to one peer, which outlasts individual connections.
+//!
+//! This file takes a request through admission, connecting and signing, and queues it on the current
+//! connection.
 
 mod backoff;
 mod blocked;
@@ -50,9 +53,9 @@ use crate::{
 
 /// How far a request got without waiting.
 pub(crate) enum Progress {
-    /// A connection has accepted it.
+    /// The request is queued on a connection.
     Submitted(ResponseFuture),
-    /// It has to wait, and then to be submitted again.
+    /// The request must wait and then be submitted again.
     Blocked(Blocked),
 }
 
@@ -75,7 +78,8 @@ impl Channel {
         }
     }
 
-    /// Takes a request through the stages up to its queue, as far as that needs no wait. Its end will wake `waker`.
+    /// Advances a request towards the write queue as far as possible without waiting. `waker` is woken when
+    /// the request finishes.
     #[inline]
     pub(crate) fn try_submit(
         self: &Arc<Self>,
@@ -161,7 +165,7 @@ impl Channel {
         self: &Arc<Self>,
         outbound: &mut Outbound<'_>,
     ) -> Result<Option<Blocked>, TransportError> {
-        // Before the lock is taken, since this writes a log line.
+        // Do this before taking the lock, because it logs.
         if let Some(current) = self.current.load_full()
             && current.shared.liveness.is_idle(outbound.now, self.deps.config.max_idle)
         {
@@ -197,7 +201,7 @@ impl Channel {
             }
             Found::Closed => Err(outbound.fail(TransportErrorKind::Closed)),
             Found::Evicted => {
-                // Its permits belong to a budget that is removed with the channel.
+                // The request's permits belong to a budget that is removed along with the channel.
                 outbound.permits = None;
                 outbound.enter(Stage::Admission);
                 Ok(Some(Blocked::Evicted))
@@ -252,7 +256,7 @@ fn add_signature(
     Ok(bytes.saturating_add(declared).saturating_add(SIGNATURE_OVERHEAD).min(isize::MAX as usize))
 }
 
-/// What the header encodings add to the names and values of a signature of a few fields.
+/// The encoding overhead, in bytes, allowed for a signature with a few fields.
 const SIGNATURE_OVERHEAD: usize = 64;
-/// The length of a head from which on its encoding takes so long that the clock is read after it.
+/// Encoding a head of at least this length takes long enough to justify reading the clock afterwards.
 const LONG_HEAD: usize = 16 << 10;

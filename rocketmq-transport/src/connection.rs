@@ -1,4 +1,4 @@
-//! One socket from open to close.
+//! One connection: its socket and its reader, writer and driver tasks.
 
 mod batch;
 mod deadlines;
@@ -28,8 +28,9 @@ pub(crate) use self::{
 use self::{driver::drive, reader::Reader, writer::Writer};
 use crate::io::stream::Stream;
 
-/// Takes over `stream`. The returned task has to be started. It runs reader and writer and closes the connection in order; if it is
-/// dropped earlier, even before its first poll, it ends all pending requests.
+/// Takes ownership of `stream` and returns a driver task, which the caller must spawn. The driver runs the
+/// reader and writer and shuts the connection down. If the driver is dropped early, even before its first
+/// poll, it fails all pending requests.
 pub(crate) fn open(
     stream: Stream,
     shared: ConnectionShared,

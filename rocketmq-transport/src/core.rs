@@ -1,4 +1,5 @@
-//! The state of requests: records, the pending-request tables, the lanes of the writer, and the budget.
+//! The transport's state machines: request records, pending tables, the writer's queues (lanes), and the
+//! admission budget.
 //!
 //! Nothing here does I/O or reads a clock; the current time is an argument. With `--cfg rocketmq_loom` the locks and atomics of
 //! these modules are those of a model checker, and `models` explores how their threads interleave.

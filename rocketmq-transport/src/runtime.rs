@@ -1,4 +1,4 @@
-//! What tasks need: their runtime, the signal to end, pauses, and the containment of panics.
+//! Task support: spawning, the close signal, jitter, stall detection and catching panics.
 
 pub(crate) mod close_signal;
 pub(crate) mod jitter;

@@ -1,4 +1,4 @@
-//! The pause between dials to a peer that cannot be reached or does not respond.
+//! Reconnect backoff for a peer that is unreachable or unresponsive.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ pub(super) struct Backoff {
     failures: u32,
     pause: Option<Pause>,
     unresponsive: Option<Unresponsive>,
-    /// Whether the last connection was left because the peer was going away.
+    /// Whether the last connection was retired because the peer was going away.
     was_going_away: bool,
 }
 
@@ -35,15 +35,16 @@ struct Pause {
     cause: Arc<io::Error>,
 }
 
-/// Consecutive connections that ended without a response. Those that still drain may yet receive one.
+/// A run of consecutive connections that failed without receiving a response. A draining connection may still
+/// receive one.
 #[derive(Clone, Copy, Debug)]
 struct Unresponsive {
     first: PendingRequestOwner,
-    /// When the last of them failed.
+    /// When the latest connection failed.
     failed_at: Instant,
-    /// The address of the last of them.
+    /// The latest connection's remote address.
     remote: Option<SocketAddr>,
-    /// Whether the peer or the socket ended the last of them.
+    /// Whether the latest connection was closed by the peer or a socket error, rather than retired.
     was_lost: bool,
 }
 
@@ -55,19 +56,20 @@ struct Failure {
     is_retired: bool,
 }
 
-/// The cause of a pause after a retired connection.
+/// The reason for backing off after a connection was retired without any response.
 #[derive(Debug, thiserror::Error)]
 #[error("retired: {0}; no response was ever read")]
 struct NoResponse(RetireReason);
 
 impl Backoff {
-    /// The rest of the pause, and its cause; `None` if a dial may start.
+    /// The remaining backoff and its cause, or `None` if a dial may start.
     pub(super) fn pending(&self, now: Instant) -> Option<(Duration, Arc<io::Error>)> {
         let pause = self.pause.as_ref().filter(|pause| now < pause.until)?;
         Some((pause.until - now, Arc::clone(&pause.cause)))
     }
 
-    /// The cause of the last pause. Callers keep it while they replace the pause, so that it is not dropped under the lock.
+    /// The cause of the last backoff. Callers hold on to it while replacing the backoff, so that the error is
+    /// not dropped under the lock.
     pub(super) fn cause(&self) -> Option<Arc<io::Error>> {
         self.pause.as_ref().map(|pause| Arc::clone(&pause.cause))
     }
@@ -78,8 +80,8 @@ impl Backoff {
         self.unresponsive.and_then(|unresponsive| unresponsive.remote).or_else(failed_handshake)
     }
 
-    /// Whether the last connection was lost before its first response. `current` may have ended without a call of
-    /// [`after_end`](Self::after_end).
+    /// Whether the last connection was lost before its first response. `current` may have closed without
+    /// being reported to [`after_end`](Self::after_end).
     pub(super) fn was_lost(
         &self,
         current: Option<&Connection>,
@@ -90,7 +92,7 @@ impl Backoff {
         self.unresponsive.is_some_and(|last| last.was_lost) || current.is_some_and(is_lost)
     }
 
-    /// Ends the pause with this cause, which applies no longer.
+    /// Cancels the backoff if it was due to `cause`, which no longer applies.
     pub(super) fn end_pause(&mut self, cause: &Arc<io::Error>, now: Instant) {
         if let Some(pause) = &mut self.pause
             && Arc::ptr_eq(&pause.cause, cause)
@@ -99,7 +101,7 @@ impl Backoff {
         }
     }
 
-    /// Ends the pause when it has lasted for `min_backoff`, unless its cause is permanent.
+    /// Shortens the current backoff to `min_backoff`, unless its cause is permanent.
     pub(super) fn shorten(&mut self, config: &TransportConfig) {
         if let Some(pause) = &mut self.pause
             && !is_permanent(&pause.cause)
@@ -108,9 +110,11 @@ impl Backoff {
         }
     }
 
-    /// Called when a connection accepts no more requests. Without a response it counts as a failure.
+    /// Called when a connection stops accepting requests. A connection that never received a response counts
+    /// as a failure.
     ///
-    /// The first retired connection starts no pause: one slow request must not delay the others of its peer.
+    /// The first retirement starts no backoff, because one slow request must not delay other requests to the
+    /// same peer.
     pub(super) fn after_end(&mut self, connection: &Connection, config: &TransportConfig, now: Instant) {
         let shared = &connection.shared;
         if let Some(since) = going_away_since(connection) {
@@ -128,9 +132,10 @@ impl Backoff {
         }
     }
 
-    /// Called when the peer has responded at `since` that it is going away, on a connection that had `lasted` until then.
+    /// Handles a go-away response that arrived at `since`, after the connection had `lasted` that long.
     ///
-    /// The next server may be ready, so there is no pause. There is one if the next connection has the same end soon.
+    /// A replacement server may already be up, so the first go-away starts no backoff. Backoff starts if the
+    /// next connection also gets a go-away within `max_backoff`.
     fn after_go_away(&mut self, since: Instant, lasted: Duration, config: &TransportConfig) {
         if !self.was_going_away || lasted > config.max_backoff {
             *self = Self { was_going_away: true, ..Self::default() };
@@ -140,7 +145,7 @@ impl Backoff {
         }
     }
 
-    /// Ends the pause if `connection` has received a response since it counted as failed.
+    /// Resets the backoff if `connection` received a response after being counted as failed.
     pub(super) fn after_late_response(&mut self, connection: &Connection) {
         let shared = &connection.shared;
         if let Some(Unresponsive { first, failed_at, .. }) = self.unresponsive
@@ -151,7 +156,7 @@ impl Backoff {
         }
     }
 
-    /// Counts a failure at `at` and starts the next pause. After a permanent failure, that is the longest one.
+    /// Counts a failure at `at` and starts the next backoff. A permanent failure gets the maximum backoff.
     pub(super) fn fail(&mut self, cause: Arc<io::Error>, at: Instant, config: &TransportConfig) {
         let doublings = if is_permanent(&cause) { MAX_DOUBLINGS } else { self.failures.min(MAX_DOUBLINGS) };
         let full = config.min_backoff.saturating_mul(1 << doublings).min(config.max_backoff);
@@ -160,7 +165,7 @@ impl Backoff {
     }
 }
 
-/// Whether the next dial fails in the same way, until a certificate or a setting is changed.
+/// Whether dials will keep failing this way until a certificate or setting changes.
 fn is_permanent(cause: &io::Error) -> bool {
     TlsError::of(cause).map(TlsError::kind).is_some_and(TlsErrorKind::is_permanent)
 }
@@ -182,8 +187,8 @@ fn failure(connection: &Connection, config: &TransportConfig, now: Instant) -> O
         (_, Some(Closing { cause: CloseCause::Retired(reason), at })) => (*reason, *at),
         (_, Some(Closing { cause: CloseCause::Closed | CloseCause::Aborted, .. }) | None) => return None,
         (_, Some(Closing { cause, at })) => {
-            // A connection without failed requests may have carried one-way requests, which have no response. No pause lasts
-            // longer than such a connection did.
+            // A connection with no failed requests may have carried one-way requests, which get no response.
+            // If it also outlived the maximum backoff, do not count it as a failure.
             let counts = shared.table.counts();
             let was_useful =
                 counts.pending + counts.failed == 0 && *at - shared.liveness.opened() > config.max_backoff;
@@ -193,9 +198,11 @@ fn failure(connection: &Connection, config: &TransportConfig, now: Instant) -> O
     };
     let at = match reason {
         RetireReason::Silence => at,
-        // Short deadlines of callers prove nothing about the peer. Silence until the next check does.
+        // A caller's short deadline says nothing about the peer. Count a failure only if the peer is still
+        // silent at the next silence check.
         RetireReason::Timeout => shared.table.next_silence_check().filter(|check_at| *check_at <= now)?,
-        // One-way requests have no response, and a pending request may still receive its own.
+        // These reasons do not show that the peer is unresponsive: one-way requests get no response, and a
+        // pending request may still get one.
         RetireReason::Idle
         | RetireReason::Opaques
         | RetireReason::GoingAway

@@ -1,4 +1,4 @@
-//! The waits of a request before its frame: for admission, for a dial, for its signature.
+//! Waiting for admission, a connection or a signature before a request can be queued.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -23,18 +23,19 @@ use crate::{
 
 /// What a request has to wait for.
 pub(crate) enum Blocked {
-    /// Room in the budget.
+    /// Admission capacity.
     Admission(Cost),
-    /// The end of a dial.
+    /// A connection attempt.
     Dialing(DialHandle),
-    /// Its signature, which may be ready at once.
+    /// The signature, which may be ready immediately.
     Signing,
-    /// Nothing: the channel was evicted, and the request needs the next one of its peer.
+    /// No wait is needed, but the channel was evicted and the request must move to its replacement.
     Evicted,
 }
 
 impl Channel {
-    /// Waits for what a request was blocked by. Cancel safe: what the request has acquired is returned.
+    /// Waits until the request is unblocked. Cancel safe: dropping the request releases everything that it
+    /// has acquired.
     pub(crate) async fn unblock(
         &self,
         outbound: &mut Outbound<'_>,
@@ -115,7 +116,7 @@ pub(super) fn not_admitted(outbound: &mut Outbound<'_>, error: AdmissionError) -
     }
 }
 
-/// Separates the bytes of the frame, which are returned earlier than the rest.
+/// Splits off a permit for the frame's bytes, which are released as soon as the frame is written.
 #[inline]
 pub(super) fn split(mut request: Permit, cost: Cost) -> Permits {
     let frame = request.split_bytes(cost.bytes - OVERHEAD);

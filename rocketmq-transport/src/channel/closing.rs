@@ -46,7 +46,7 @@ impl Channel {
         })
     }
 
-    /// Waits until the connection `generation` has ended. Cancel safe.
+    /// Waits until the connection `generation` has closed. Cancel safe.
     pub(crate) async fn connection_ended(&self, generation: PendingRequestOwner) {
         if let Some(connection) = self.open_connection(generation) {
             connection.ended().await;
@@ -57,8 +57,8 @@ impl Channel {
         self.connections.lock().open.iter().find(|open| open.shared.owner() == generation).cloned()
     }
 
-    /// Waits until the requests in flight have ended, or until `bound`, when the others are told to end. Returns their number. Cancel
-    /// safe.
+    /// Waits for in-flight requests to finish. At `bound`, aborts the remaining requests and returns their
+    /// number. Cancel safe.
     pub(crate) async fn drain(&self, bound: Option<Instant>) -> u64 {
         let open = self.connections.lock().open.clone();
         let mut abandoned = 0;
@@ -71,8 +71,9 @@ impl Channel {
         abandoned
     }
 
-    /// Waits until the connections have ended. At `limit` the requests of the others are ended: the runtime of these connections is not
-    /// driven, and their tasks end when it is. Cancel safe.
+    /// Waits for the connections to close. A connection that is still open at `limit` is in a runtime that is
+    /// not being driven, so its requests are failed from here; its tasks exit when they are next polled.
+    /// Cancel safe.
     pub(crate) async fn ended(&self, limit: Option<Instant>) {
         let open = self.connections.lock().open.clone();
         for connection in open {

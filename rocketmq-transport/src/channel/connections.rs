@@ -1,7 +1,8 @@
-//! The connections of a channel, and how it gets the next one: one dial at a time, and a pause after a failure.
+//! A channel's connections and its reconnect logic: one dial at a time, with backoff after a failure.
 //!
-//! Nothing is started, woken or logged under the lock of this state, and no value of a caller is dropped: a log layer may inspect the
-//! channel, and a runtime that is shutting down drops new tasks, with all they hold, at once.
+//! Code that holds this state's lock must not spawn, wake, log, or drop a caller's value. Any of these could
+//! re-enter the channel: a log layer may inspect it, and a runtime that is shutting down immediately drops
+//! new tasks and everything they own.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -24,19 +25,19 @@ use crate::{
 /// The connections of a channel.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    /// The one that accepts requests.
+    /// The connection that accepts new requests.
     current: Option<Arc<Connection>>,
-    /// All that have not ended, the current one included.
+    /// All open connections, including the current one.
     pub(super) open: Vec<Arc<Connection>>,
     dial: Option<Dial>,
     pub(super) backoff: Backoff,
     /// The number of connections so far.
     opened: u64,
-    /// The counts of ended connections.
+    /// Request counts accumulated from closed connections.
     past: RequestCounts,
-    /// When anything was last received on an ended connection.
+    /// When data was last received on a connection that has since closed.
     last_received: Option<Instant>,
-    /// The runtime of the keeper, while there is one.
+    /// The runtime of the channel's maintenance task (the keeper), if one is running.
     pub(super) keeper_runtime: Option<runtime::Id>,
     /// Since when the keeper has found nothing to do, and no request has needed a connection.
     unused_since: Option<Instant>,
@@ -44,7 +45,7 @@ pub(super) struct Connections {
     pub(super) is_evicted: bool,
 }
 
-/// The dial in flight. Its drop cancels the dial.
+/// The dial in progress. Dropping this value cancels it.
 #[derive(Debug)]
 pub(super) struct Dial {
     handle: DialHandle,
@@ -56,27 +57,27 @@ pub(super) struct Dial {
 pub(crate) struct DialHandle {
     result: watch::Receiver<DialResult>,
     timeout: Duration,
-    /// When the timeout ends; `None` means never.
+    /// When the dial times out; `None` means never.
     until: Option<Instant>,
-    /// The runtime in which it runs.
+    /// The runtime in which the dial runs.
     runtime: Option<runtime::Id>,
 }
 
 /// `None` while the dial is in flight. After a success the current connection has changed.
 pub(super) type DialResult = Option<Result<(), Arc<io::Error>>>;
 
-/// A dial that was registered and has to be started, without the lock.
+/// A registered dial that the caller must start after releasing the lock.
 pub(super) struct NewDial {
     pub(super) result: watch::Sender<DialResult>,
     pub(super) cancel: CancellationToken,
     pub(super) alive: TaskTrackerToken,
 }
 
-/// What a request that needs a connection finds.
+/// The result of looking for a connection.
 pub(super) enum Found {
     Current(Arc<Connection>),
     Dialing(DialHandle),
-    /// There was no dial; this one has to be started.
+    /// No dial was in progress. The caller must start this one.
     NewDial(NewDial, DialHandle),
     BackingOff {
         remaining: Duration,
@@ -84,11 +85,11 @@ pub(super) enum Found {
     },
     /// The transport was closed.
     Closed,
-    /// The channel was evicted; the peer may have another.
+    /// The channel was evicted, and may already have a replacement.
     Evicted,
 }
 
-/// Replaced values, to be dropped without the lock.
+/// Replaced values, to be dropped after the lock is released.
 #[derive(Debug, Default)]
 #[must_use]
 pub(super) struct Replaced {
@@ -100,9 +101,9 @@ pub(super) struct Replaced {
 /// Whether a channel can be evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// It is in use, or was lately. The keeper checks again at `check_at`.
+    /// The channel is in use or was used recently. The keeper checks again at `check_at`.
     InUse { check_at: Option<Instant> },
-    /// It was unused for long enough, and accepts no more requests from now on.
+    /// The channel has been idle for long enough, and now refuses requests.
     Evicted,
 }
 
@@ -138,7 +139,7 @@ impl Connections {
             let Some(until) = handle.until.filter(|until| *until + TASK_END_GRACE <= now) else {
                 return (Found::Dialing(handle), replaced);
             };
-            // It should have ended: its runtime is not driven.
+            // The dial is past its timeout, so its runtime is not being driven. Replace it.
             replaced.dial = self.dial.take();
             self.backoff.fail(Arc::new(timed_out(handle.timeout)), until, &deps.config);
         }
@@ -150,7 +151,8 @@ impl Connections {
         (Found::NewDial(dial, handle), replaced)
     }
 
-    /// Whether the last connection was lost before its first response, and an earlier one was not.
+    /// Whether the last connection was lost before its first response, although the peer has sent data
+    /// before.
     pub(super) fn was_lost(&self, config: &TransportConfig, now: Instant) -> bool {
         let current = self.current.as_deref();
         let responds = current.is_some_and(|current| current.shared.liveness.last_response().is_some());
@@ -172,7 +174,7 @@ impl Connections {
         (NewDial { result: sender, cancel, alive: deps.tasks.token() }, handle)
     }
 
-    /// Removes the dial in flight. Dropping it, without the lock, cancels the dial.
+    /// Removes the dial in flight. Drop the result after unlocking to cancel the dial.
     pub(super) fn take_dial(&mut self) -> Option<Dial> {
         self.dial.take()
     }
@@ -190,7 +192,7 @@ impl Connections {
         self.opened - 1
     }
 
-    /// Removes ended connections; their counts remain.
+    /// Removes closed connections, keeping their request counts.
     pub(super) fn prune(&mut self) -> Replaced {
         let _cause = self.backoff.cause();
         self.last_received = self.last_received();
@@ -208,7 +210,7 @@ impl Connections {
         open.chain(self.last_received).max()
     }
 
-    /// The requests of all connections, ended ones included.
+    /// Request counts over all connections, including closed ones.
     pub(super) fn counts(&self) -> RequestCounts {
         let mut sum = self.past;
         self.open.iter().for_each(|connection| sum.add(connection.shared.table.counts()));
@@ -220,7 +222,8 @@ impl Connections {
         self.is_evicted || (deps.closed.is_closed() && self.open.is_empty())
     }
 
-    /// Evicts the channel if it was unused for `max_peer_idle`. `is_idle` tells whether nothing of its budget is in use.
+    /// Evicts the channel if it was unused for `max_peer_idle`. `is_idle` tells whether its admission budget
+    /// is unused.
     pub(super) fn check_usage(&mut self, is_idle: bool, now: Instant, config: &TransportConfig) -> Usage {
         if !is_idle || !self.open.is_empty() || self.dial.is_some() {
             self.unused_since = None;
@@ -234,8 +237,8 @@ impl Connections {
 }
 
 impl DialHandle {
-    /// Waits for the end of the dial. A caller in another runtime also keeps the timeout, since that of the dial may not be driven.
-    /// Cancel safe: the dial continues for others.
+    /// Waits for the dial to finish. A caller in another runtime enforces the timeout itself, because the
+    /// dial's runtime may not be running. Cancel safe: the dial continues for other callers.
     pub(super) async fn ended(self) -> Result<(), Arc<io::Error>> {
         let Self { mut result, timeout, until: end, runtime } = self;
         let end = end.filter(|_| runtime != current_runtime());

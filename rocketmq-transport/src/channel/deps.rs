@@ -1,4 +1,4 @@
-//! What all channels of a transport share.
+//! Dependencies shared by all of a transport's channels.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{
     runtime::{close_signal::CloseSignal, tasks::Tasks},
 };
 
-/// What all channels of a transport share. Cheap to clone.
+/// Dependencies shared by all of a transport's channels. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ChannelDeps {
     pub(crate) config: Arc<TransportConfig>,

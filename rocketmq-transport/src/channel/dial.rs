@@ -1,4 +1,4 @@
-//! The task that opens the next connection of a channel.
+//! The task that opens a channel's next connection.
 
 use std::{
     io,
@@ -22,11 +22,11 @@ use crate::{
     runtime::panic::{UserCode, catch_async},
 };
 
-/// Starts a dial. It continues whoever waits for it.
+/// Spawns a dial. It continues even if every waiting request is dropped.
 pub(super) fn start(channel: &Arc<Channel>, dial: NewDial) {
     let NewDial { result, cancel, alive } = dial;
     let guard = DialGuard { channel: Arc::downgrade(channel), result, cancel: cancel.clone(), _alive: alive };
-    // The watch of an earlier dial is still on if the runtime of that dial stands still.
+    // Reset the stall meter, which is still watching an earlier dial if that dial's runtime is stalled.
     channel.dial_stalls.rest(Instant::now());
     channel.dial_stalls.watch(Instant::now());
     let until_cancelled = cancel.clone();
@@ -65,7 +65,7 @@ async fn connect(connector: &dyn Connector, peer: &Peer, options: DialOptions) -
     dialed.unwrap_or_else(|| Err(timed_out(deadline.budget())))
 }
 
-/// Reports the end of a dial, also if it panics, is cancelled or never runs.
+/// Reports a dial's result, even if the dial panics, is cancelled or never runs.
 struct DialGuard {
     channel: Weak<Channel>,
     result: watch::Sender<DialResult>,
@@ -80,7 +80,8 @@ impl DialGuard {
         self.result.send_replace(Some(result));
     }
 
-    /// The runtime of the dial has ended. Those that wait try again, and dial in another one.
+    /// Called when the dial's runtime has shut down. Wakes the waiters, which then dial again in another
+    /// runtime.
     fn abandon(&self) {
         let dial =
             self.channel.upgrade().and_then(|channel| channel.connections.lock().finish_dial(&self.result));
@@ -107,8 +108,8 @@ impl Drop for DialGuard {
     }
 }
 
-/// Makes a new stream the current connection, or starts the pause after a failure. Does neither if the dial was cancelled, by its
-/// timeout or a close.
+/// Makes a new stream the current connection, or starts the backoff after a failure. Does neither if the dial
+/// was cancelled, by its timeout or a close.
 fn settle(
     channel: &Arc<Channel>,
     result: &watch::Sender<DialResult>,
@@ -138,7 +139,7 @@ fn settle(
         Ok((_, task)) => {
             channel.deps.metrics.connected(earlier);
             let alive = channel.deps.tasks.token();
-            // In this runtime, which owns the socket.
+            // Spawn on the current runtime, which owns the socket.
             tokio::spawn(async move {
                 task.await;
                 drop(alive);

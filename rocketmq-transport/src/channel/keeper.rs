@@ -1,4 +1,7 @@
-//! The keeper task of a channel: silence, tombstones, idleness, draining, and the eviction of the channel.
+//! The keeper: a channel's background maintenance task.
+//!
+//! It retires silent and idle connections, closes drained ones, expires tombstones (records of abandoned
+//! requests), releases spare memory, writes aggregated log lines, and evicts the channel once it is unused.
 
 use std::{
     sync::{Arc, Weak},
@@ -21,10 +24,10 @@ use crate::{
     observe::requests_failed,
 };
 
-/// Maintains the connections of a channel, when notified and when something is due.
+/// Maintains a channel's connections whenever it is notified or a timer is due.
 ///
-/// A channel has one from its first request on. A keeper that ended with its runtime, or whose runtime the transport has left, is
-/// replaced by the next request that needs a connection.
+/// The channel's first request starts the keeper. If the keeper's runtime shuts down, or the transport moves
+/// to another runtime, the next request that needs a connection starts a new keeper.
 pub(crate) struct Keeper {
     channel: Weak<Channel>,
     signal: Arc<KeeperSignal>,
@@ -32,7 +35,7 @@ pub(crate) struct Keeper {
     _alive: TaskTrackerToken,
 }
 
-/// Why a keeper has ended.
+/// Why a keeper exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeeperEnd {
     /// The channel was evicted after a long time without use, and has to be removed from the map of channels.
@@ -42,7 +45,7 @@ pub(crate) enum KeeperEnd {
 }
 
 impl Keeper {
-    /// The next keeper of `channel`, if it has none and needs one.
+    /// Creates a keeper for `channel` if it needs one and none is running.
     pub(crate) fn new(channel: &Arc<Channel>) -> Option<Self> {
         let runtime = channel.deps.tasks.runtime()?;
         let mut connections = channel.connections.lock();
@@ -72,7 +75,7 @@ impl Keeper {
         }
     }
 
-    /// Does what is due at `now`. Returns when something is due next.
+    /// Performs the maintenance due at `now` and returns when to run next.
     fn maintain(&self, channel: &Channel, now: Instant) -> Result<Option<Instant>, KeeperEnd> {
         let is_idle = channel.budget.is_idle();
         let mut connections = channel.connections.lock();
@@ -99,7 +102,8 @@ impl Drop for Keeper {
     }
 }
 
-/// Maintains the open connections and the log. Returns when something is due next, at `check_at` at the latest.
+/// Maintains the open connections and writes aggregated log lines. Returns when to run next, no later than
+/// `check_at`.
 fn maintain(
     channel: &Channel,
     open: &[Arc<Connection>],
@@ -131,7 +135,8 @@ fn maintain(
     due.0
 }
 
-/// Releases the memory of a burst once the connection has been quiet for a while, or after some time if it never is.
+/// Releases memory left over from a burst once the connection has been quiet for a while, or periodically if
+/// it is never quiet.
 fn shrink(connection: &Connection, now: Instant, due: &mut Earliest) {
     let shared = &connection.shared;
     if shared.liveness.is_shrunk() {
@@ -151,7 +156,7 @@ fn check_liveness(connection: &Connection, now: Instant, due: &mut Earliest) {
     }
     if is_check_due(connection, shared.table.next_silence_check(), now, due) {
         if let Some(checked_at) = shared.table.take_silence_check(shared.liveness.last_empty()) {
-            // This may run late: what had been received when the response was due counts.
+            // This check may run late, so measure the silence back from when the check was due, not from now.
             let silent_since = checked_at.checked_sub(shared.config.min_silence);
             let last_progress = shared.liveness.last_progress();
             if last_progress.is_none_or(|received| Some(received) <= silent_since) {
@@ -181,8 +186,8 @@ fn is_check_due(
         due.add(Some(check_at));
         false
     } else if liveness.last_empty() < check_at {
-        // A stall of this process is not silence of the peer: first the reader must find the socket empty. It
-        // notifies the keeper when it has.
+        // Do not mistake a stall in this process for a silent peer: the reader must first drain the socket.
+        // It notifies the keeper when it is done.
         liveness.request_socket_check();
         false
     } else {
@@ -210,8 +215,8 @@ fn finish_draining(
     false
 }
 
-/// Closes the oldest draining connections beyond [`MAX_DRAINING`] that have tombstones only. Those with callers that wait stay: these
-/// callers did not cause the retirement.
+/// Closes the oldest draining connections beyond [`MAX_DRAINING`] that hold only tombstones. Connections with
+/// waiting callers stay open, because those callers did not cause the retirement.
 fn limit_draining(channel: &Channel, draining: &[&Arc<Connection>]) {
     let (pending, others): (Vec<_>, Vec<_>) =
         draining.iter().copied().partition(|connection| connection.shared.table.pending() > 0);
@@ -235,11 +240,12 @@ impl Earliest {
     }
 }
 
-/// The maximum number of draining connections of one peer; more drain only for callers that wait.
+/// The maximum number of draining connections per peer. It is exceeded only for connections with waiting
+/// callers.
 const MAX_DRAINING: usize = 4;
 /// How long responses are still read after our side of a drained connection was shut down.
 const LINGER: Duration = Duration::from_secs(1);
-/// The least time between two idle checks of a connection that is unused but has pending requests.
+/// The minimum time between two idle checks of a connection that is unused but has pending requests.
 const MIN_IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

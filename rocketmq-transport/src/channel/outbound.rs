@@ -36,16 +36,17 @@ pub(crate) struct Outbound<'a> {
     pub(super) terms: Terms,
     pub(super) clock: StageClock,
     pub(super) admission: Admission,
-    /// How long it may wait for one dial.
+    /// How long the request may wait for one dial.
     pub(super) connect_within: Duration,
-    /// When the clock was last read: at the start, after each wait, and after code of the caller's that may compute for long. What else
-    /// takes no wait needs no reading.
+    /// The latest clock reading. The clock is read at the start, after each wait, and after user code that
+    /// may be slow. Other steps reuse this value.
     pub(super) now: Instant,
-    /// Drafted for admission, and kept unless the request has to wait there.
+    /// The encoded head, whose length admission needs. It is discarded if the request has to wait for
+    /// admission.
     pub(super) head: Option<DraftHead>,
     /// Set from admission on.
     pub(super) permits: Option<Permits>,
-    /// The connection that it is meant for, or was before that one was retired.
+    /// The connection chosen for the request. It may have been retired since.
     pub(super) connection: Option<Arc<Connection>>,
     /// Set from signing on. One signature serves every connection.
     pub(super) signature: Option<Signature>,
@@ -54,9 +55,9 @@ pub(crate) struct Outbound<'a> {
 /// The permits of one request.
 #[derive(Debug)]
 pub(super) struct Permits {
-    /// For the request itself and its overhead.
+    /// Covers the request count and the fixed overhead.
     pub(super) request: Permit,
-    /// For the bytes of its frame.
+    /// Covers the frame's bytes.
     pub(super) frame: Permit,
 }
 
@@ -135,25 +136,25 @@ impl<'a> Outbound<'a> {
         DraftHead::new(&parts, buffers.take())
     }
 
-    /// Enters the next stage; no time has passed since the clock was read.
+    /// Enters the next stage, reusing the last clock reading.
     #[inline]
     pub(super) fn enter(&mut self, stage: Stage) {
         self.clock.enter(stage, self.now);
     }
 
-    /// Reads the clock after code of the caller's that may have computed for long.
+    /// Reads the clock after user code that may have been slow.
     #[cold]
     pub(super) fn read_clock(&mut self) {
         self.now = Instant::now();
     }
 
-    /// Fails if a limit has passed.
+    /// Fails if the deadline or the start-by time has passed.
     #[inline]
     pub(super) fn check_limits(&mut self) -> Result<(), TransportError> {
         if self.terms.may_start(self.now) { Ok(()) } else { Err(self.expired(self.now)) }
     }
 
-    /// Waits for `future`, until a limit passes or the transport is closed. Cancel safe if `future` is.
+    /// Waits for `future`, until a time limit passes or the transport is closed. Cancel safe if `future` is.
     pub(super) async fn wait_for<F: Future>(
         &mut self,
         closed: &CloseSignal,
@@ -172,14 +173,14 @@ impl<'a> Outbound<'a> {
         }
     }
 
-    /// Fails because a limit has passed at `now`.
+    /// Builds the error for a time limit that has passed at `now`.
     #[cold]
     pub(super) fn expired(&mut self, now: Instant) -> TransportError {
         let kind = self.terms.expired(now).and_then(Cancellation::kind);
         self.fail(kind.unwrap_or(TransportErrorKind::DeadlineExpired))
     }
 
-    /// Ends the request here and now.
+    /// Fails the request in its current stage.
     #[cold]
     pub(super) fn fail(&mut self, kind: TransportErrorKind) -> TransportError {
         self.clock.stop(Instant::now());

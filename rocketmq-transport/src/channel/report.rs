@@ -1,4 +1,4 @@
-//! The error of a failed request, with all that is known of it.
+//! Assembles the error for a failed request.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     io::peer::Peer,
 };
 
-/// What an error needs to know from the start of the request.
+/// Values captured at the start of a request, for use in its error.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     /// How long earlier attempts under the same clock have waited for their responses.
@@ -71,7 +71,8 @@ impl Origin {
             code: terms.code,
             budget: terms.deadline.budget(),
             bytes: terms.bytes,
-            // Up to the end of the request: the caller may collect its outcome long after.
+            // Measure up to the failure rather than to now, because the caller may collect the outcome much
+            // later.
             last_heard: last_received.map(|at| clock.marked_at().saturating_duration_since(at)),
             waited,
             dial: None,

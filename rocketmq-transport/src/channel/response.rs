@@ -1,4 +1,4 @@
-//! A request that a connection has accepted, until it ends.
+//! The future for a request that has been queued on a connection.
 
 use std::{
     future::Future,
@@ -26,7 +26,7 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Waits for the end of a request: its response, a limit, or the end of the connection.
+/// Waits until the request gets its response, times out or loses its connection.
 ///
 /// Dropping it cancels the request. A queued frame is withdrawn; a started one is finished and leaves a tombstone.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct ResponseFuture {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PollState {
-    /// The record has the waker of the task that submitted the request, and polls it first.
+    /// The record already holds the submitting task's waker, and that task performs the first poll.
     Submitted,
     Polled,
     Done,
@@ -57,9 +57,11 @@ pub(crate) struct Success {
 }
 
 impl ResponseFuture {
-    /// Registers a request with its connection under `opaque`, and queues its frame. The end of the request wakes `waker`.
+    /// Registers a request with its connection under `opaque`, and queues its frame. `waker` is woken when
+    /// the request finishes.
     ///
-    /// On success it takes body, permits and connection of `outbound`; if it is refused, `outbound` keeps them.
+    /// On success, the body, permits and connection are moved out of `outbound`. If the connection refuses
+    /// the request, `outbound` keeps them.
     #[inline]
     pub(super) fn submit(
         outbound: &mut Outbound<'_>,
@@ -101,7 +103,7 @@ impl ResponseFuture {
         self.connection.shared.late_answer(&self.record)
     }
 
-    /// Lets the first poll come from another task than the one that has submitted the request.
+    /// Allows a task other than the submitter to perform the first poll.
     #[inline]
     pub(crate) const fn detach(&mut self) {
         self.state = PollState::Polled;
@@ -111,13 +113,13 @@ impl ResponseFuture {
     #[inline]
     pub(crate) fn is_overdue(&self) -> bool {
         match self.timer {
-            // The timer of the connection does not know the request.
+            // The caller has its own timer, so the connection's timer will not mark this request overdue.
             Some(_) => self.record.terms.is_overdue(Instant::now()),
             None => self.record.is_overdue(),
         }
     }
 
-    /// Applies a limit or the drop of the caller now.
+    /// Cancels the request because it timed out or its caller dropped it.
     pub(crate) fn cancel(&self, cancellation: Cancellation) {
         self.connection.shared.cancel(&self.record, cancellation, Instant::now());
     }

@@ -15,14 +15,14 @@ use crate::{
     runtime::stall::StallMeter,
 };
 
-/// The lasting link to one peer, over one connection at a time.
+/// The long-lived link to one peer. It sends new requests over one connection at a time.
 #[derive(Debug)]
 pub(crate) struct Channel {
     pub(super) peer: Peer,
     pub(super) deps: ChannelDeps,
     pub(super) budget: PeerBudget,
     pub(super) connections: Mutex<Connections>,
-    /// A copy of the current connection, for requests that find it without the lock.
+    /// A copy of the current connection, which requests read without locking.
     pub(super) current: ArcSwapOption<Connection>,
     /// The progress of the dial in flight.
     pub(super) dial_progress: DialProgress,
@@ -31,6 +31,7 @@ pub(crate) struct Channel {
     /// Held by the request that probes the current connection.
     pub(super) probe_turn: tokio::sync::Mutex<()>,
     pub(super) heads: Arc<BufferPool>,
-    /// By stage, certainty, kind and whether the client has stalled, since a line that stands for several failures has to be true of each.
+    /// Rate-limits failure logs. The key includes the stage, certainty, error kind and whether the client
+    /// stalled, because an aggregated line must be true of every failure that it covers.
     pub(super) failures: LogThrottle<FailureKey, TransportError>,
 }

@@ -1,4 +1,4 @@
-//! What a channel reports of itself: usage, requests in flight, failures.
+//! A channel's status: usage, in-flight requests and failure logs.
 
 use std::{future::poll_fn, ops::Range, sync::Arc, task::Poll, time::Duration};
 
@@ -25,7 +25,7 @@ impl Channel {
         &self.peer
     }
 
-    /// Adds to the error of a request without a connection when the peer was last heard.
+    /// For a request that got no connection, records in its error when data was last received from the peer.
     #[cold]
     pub(super) fn not_connected(&self, error: TransportError) -> TransportError {
         error.last_received(self.last_received())
@@ -35,17 +35,19 @@ impl Channel {
         self.connections.lock().last_received()
     }
 
-    /// How much of `period` the runtime of the transport has stood still, as far as the dials and connections have noticed.
+    /// How long the transport's runtime was stalled during `period`, as observed by dials and connections.
     pub(crate) fn stalled_during(&self, period: &Range<Instant>) -> Option<Duration> {
         let runtime = self.deps.tasks.runtime();
         let connections = self.connections.lock();
-        // A runtime that the transport has left may stand still for good, and delays no new request.
+        // Ignore connections in a runtime that the transport no longer uses. It may be stalled forever, but
+        // delays no new request.
         let in_use = connections.open.iter().filter(|open| open.shared.deadlines.run_in(runtime));
         let meters = in_use.map(|open| &open.shared.stalls).chain([&*self.dial_stalls]);
         meters.filter_map(|meter| meter.stalled_during(period)).max()
     }
 
-    /// Logs a failed request, or counts it if there are many. True if the keeper has to report the count later.
+    /// Logs a failed request, or counts it if the log is rate-limited. Returns `true` if the channel's
+    /// maintenance task (the keeper) must log the count later.
     pub(crate) fn log_failure(&self, error: &TransportError) -> bool {
         let key = FailureLine::of(error).key();
         match self.failures.record_with_cause(key, &error.reason().to_string(), error.clone(), Instant::now())
@@ -64,8 +66,8 @@ impl Channel {
         self.keeper.unsolicited.flush();
     }
 
-    /// A request has expired. If the runtime of the connection may not be driven, retires the connection, so that the next request gets
-    /// one in a runtime that is.
+    /// Called after a request times out. Retires the connection if its runtime may not be running, so that
+    /// the next request connects in a live runtime.
     pub(crate) fn check_runtime(&self) {
         let Some(current) = self.current.load_full() else { return };
         if !current.shared.deadlines.run_in(current_runtime()) {
@@ -76,13 +78,13 @@ impl Channel {
         }
     }
 
-    /// Shortens the current pause between dials to the minimum.
+    /// Shortens the current reconnect backoff to the minimum.
     pub(crate) fn shorten_backoff(&self) {
         self.connections.lock().backoff.shorten(&self.deps.config);
     }
 
-    /// Whether nothing was received on the current connection for longer than `max_silence`, or the last one was lost before its first
-    /// response, and an earlier one was not.
+    /// Whether the connection should be probed: it has been silent for longer than `max_silence`, or the last
+    /// connection to a previously responsive peer was lost before its first response.
     pub(crate) fn needs_check(&self, max_silence: Duration, now: Instant) -> bool {
         let received = self.usable_connection(now).map(|current| {
             let liveness = &current.shared.liveness;
@@ -103,7 +105,7 @@ impl Channel {
         self.usable_connection(now).map(|current| current.shared.owner())
     }
 
-    /// The highest version that the peer has named on the current connection.
+    /// The highest version that the peer has reported on the current connection.
     pub(crate) fn peer_version(&self, now: Instant) -> Option<i32> {
         self.usable_connection(now)?.shared.liveness.peer_version()
     }
@@ -123,7 +125,7 @@ impl Channel {
     /// Waits until the reader of each open connection has processed what its socket holds. Cancel safe.
     pub(crate) async fn catch_up(&self) {
         let open = self.connections.lock().open.clone();
-        // All at the same time, so that their time limits do not add up.
+        // Wait concurrently, so that their time limits do not add up.
         let mut waits = Vec::from_iter(open.iter().map(|open| Box::pin(open.shared.liveness.catch_up())));
         poll_fn(|cx| {
             waits.retain_mut(|wait| wait.as_mut().poll(cx).is_pending());
@@ -166,18 +168,18 @@ impl Channel {
         }
     }
 
-    /// The requests of all connections so far.
+    /// Request counts over all connections, including closed ones.
     pub(crate) fn counts(&self) -> RequestCounts {
         self.connections.lock().counts()
     }
 
-    /// Whether it has a keeper in the current runtime of the transport's tasks.
+    /// Whether the channel's keeper is running in the transport's current runtime.
     pub(crate) fn has_keeper(&self) -> bool {
         let runtime = self.deps.tasks.runtime();
         runtime.is_some() && self.connections.lock().keeper_runtime == runtime
     }
 
-    /// Has the keeper check the channel.
+    /// Wakes the keeper to check the channel.
     pub(crate) fn notify_keeper(&self) {
         self.keeper.notify();
     }

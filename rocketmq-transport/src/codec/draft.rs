@@ -1,4 +1,5 @@
-//! The head of a request: drafted before admission, finished once its opaque is known.
+//! A request's head (the frame prefix and header), drafted before admission and finished once its opaque is
+//! known.
 //!
 //! Admission charges the length of the head, so the head is encoded first. The opaque is issued by a connection, which is chosen
 //! later.
@@ -20,7 +21,7 @@ use super::{
 #[derive(Debug)]
 pub(crate) struct DraftHead {
     bytes: Vec<u8>,
-    /// The position of the opaque. The longest opaque is there until the real one is known.
+    /// The position of the opaque. The longest possible opaque is a placeholder until the real one is known.
     opaque: Range<usize>,
     encoding: HeaderEncoding,
 }

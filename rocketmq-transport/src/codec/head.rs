@@ -54,8 +54,8 @@ impl CommandParts<'_> {
         Ok(output.finish().map(|left| len - left))
     }
 
-    /// The sum of the lengths of prefix, `fixed` part, remark and fields, of what `add_escape_growth` adds for their
-    /// escapes, and of the slack that the writer needs.
+    /// Sums the lengths of the prefix, the `fixed` part, the remark and the fields, plus their escape
+    /// overhead from `add_escape_growth` and the writer's slack.
     fn bound(&self, fixed: usize, add_escape_growth: impl Fn(&mut usize, &str)) -> usize {
         let mut bytes = PREFIX_LEN + fixed + SLACK;
         if let Some(remark) = self.remark {

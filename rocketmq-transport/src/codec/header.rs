@@ -20,7 +20,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The length of a header has 24 bits, so the casts lose nothing.
+    /// Header lengths fit in 24 bits, so the casts are lossless.
     pub(super) fn new(start: usize, end: usize) -> Self {
         Self { start: start as u32, end: end as u32 }
     }

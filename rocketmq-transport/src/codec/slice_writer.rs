@@ -7,9 +7,9 @@ use super::{
 
 /// The part of a slice that is not written yet.
 ///
-/// A text of less than eight bytes is written as a whole word, and the next write covers the surplus. This takes one
-/// comparison and one store, while a copy of the exact length takes a call. The slice therefore needs [`SLACK`] bytes
-/// more than are written.
+/// A text of less than eight bytes is written as a whole word, and the next write overwrites the excess. This
+/// takes one comparison and one store, while a copy of the exact length takes a call. The slice therefore
+/// needs [`SLACK`] bytes more than are written.
 ///
 /// Once something does not fit, nothing more is written, and [`finish`](Self::finish) returns `None`.
 pub(super) struct SliceWriter<'a> {
@@ -96,7 +96,7 @@ impl<'a> SliceWriter<'a> {
         }
         if value < 0 {
             if value == i64::from(i32::MIN) {
-                // The opaque of each draft.
+                // Fast path for the placeholder opaque in every draft head.
                 return self.put(*b"-2147483648");
             }
             self.put(*b"-");
@@ -106,7 +106,7 @@ impl<'a> SliceWriter<'a> {
 
     fn put_digits(&mut self, value: u64) {
         if let 100..=999 = value {
-            // Most request codes, and the version.
+            // Fast path for three digits, which covers most request codes and the version.
             let digits = (value / 100) | (value / 10 % 10) << 8 | (value % 10) << 16;
             return self.put_first((digits | DIGITS).to_le_bytes(), 3);
         }

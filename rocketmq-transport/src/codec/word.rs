@@ -1,4 +1,4 @@
-//! Words of eight bytes. With them, ordinary registers process eight characters at once.
+//! Eight-byte words, for processing eight characters at once in an ordinary register (SWAR).
 
 /// Up to eight bytes of a text, the first byte lowest.
 #[derive(Clone, Copy)]

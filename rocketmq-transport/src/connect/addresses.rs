@@ -33,7 +33,8 @@ pub(super) fn interleave(resolved: Vec<SocketAddr>) -> Vec<SocketAddr> {
     order
 }
 
-/// Rotates `order` so that it starts after the address to `avoid`, or else with `preferred`, if it has them.
+/// Rotates `order` so that it starts after the address to `avoid`, or else with `preferred`, if those
+/// addresses are present.
 pub(super) fn rotate(order: &mut [SocketAddr], preferred: Option<SocketAddr>, avoid: Option<SocketAddr>) {
     let position = |wanted: Option<SocketAddr>| order.iter().position(|address| Some(*address) == wanted);
     let start = position(avoid).map(|avoided| avoided + 1).or_else(|| position(preferred));
@@ -48,7 +49,8 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// The address with which the next dial to a peer starts, for the [`MAX_PEERS`] latest peers with several addresses.
+/// The address to dial first for each peer. Covers the [`MAX_PEERS`] most recent peers with several
+/// addresses.
 #[derive(Debug, Default)]
 pub(super) struct PreferredAddresses(Mutex<HashMap<Peer, PreferredAddress, PeerHash>>);
 

@@ -140,7 +140,8 @@ fn no_answer(waited: Duration) -> io::Error {
 
 /// The delay between two dials ("Connection Attempt Delay").
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// Maximum dials in flight. A further one ends the oldest, after 8 s at the earliest.
+/// The maximum number of concurrent dials. Starting another aborts the oldest, which has run for at least 8 s
+/// by then.
 const MAX_DIALS_IN_FLIGHT: usize = 32;
 
 #[cfg(test)]

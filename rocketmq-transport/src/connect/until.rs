@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep_until};
 
 /// The output of `future`, or `None` if it is pending at `at`. Without an instant there is no limit.
 ///
-/// The clock decides and not the timer. So if two nested calls have the same instant, the inner one ends first, whichever timer has
-/// woken the task, and its result is not lost.
+/// Expiry is decided by the clock, not by the timer. If two nested calls share an instant, the inner call
+/// therefore finishes first, whichever timer woke the task, and its result is not lost.
 pub(crate) async fn until<F: Future>(at: Option<Instant>, future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     let mut timer = pin!(at.map(sleep_until));

@@ -6,11 +6,11 @@ use tokio::time::Instant;
 
 use crate::core::request::{Frame, RequestRecord};
 
-/// Frames at the writer: those started, then those offered in the current poll.
+/// The frames held by the writer: partly written frames first, then those offered in the current poll.
 #[derive(Default)]
 pub(super) struct Batch(pub(super) VecDeque<BatchEntry>);
 
-/// A frame at the writer.
+/// A frame held by the writer.
 pub(super) struct BatchEntry {
     pub(super) record: Arc<RequestRecord>,
     pub(super) frame: Frame,
@@ -25,7 +25,7 @@ impl BatchEntry {
         self.frame.len() - self.accepted
     }
 
-    /// The rest of head and body, as far as there is `room`, which is reduced.
+    /// Returns up to `room` unwritten bytes of the head and body, and subtracts their length from `room`.
     #[inline]
     fn rest(&self, room: &mut usize) -> [&[u8]; 2] {
         let Frame { head, body, .. } = &self.frame;
@@ -70,9 +70,10 @@ impl Batch {
         self.0.len()
     }
 
-    /// Lays out at most `max_bytes` of the frames as pieces for one write. Small parts are copied together into `staging`; large
-    /// bodies, and the rest of a started frame, stay in place, so that they are not copied again for a socket that takes little at a
-    /// time. If there is no piece, `staging` is everything.
+    /// Lays out at most `max_bytes` of the frames as pieces for one write. Small parts are copied together
+    /// into `staging`; large bodies, and the rest of a started frame, stay in place, so that they are not
+    /// copied again for a socket that takes little at a time. If no pieces are returned, `staging` contains
+    /// the whole write.
     pub(super) fn layout<'a>(&'a self, staging: &mut Vec<u8>, max_bytes: usize) -> Vec<Piece<'a>> {
         let mut pieces = Vec::new();
         let mut room = max_bytes;

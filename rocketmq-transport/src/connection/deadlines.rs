@@ -1,9 +1,11 @@
-//! The one place that ends requests in time: at their deadline, or at their start-by instant if they have not started.
+//! Times out requests at their deadline, or at their start-by time if writing has not started.
 //!
-//! Callers in the runtime of the connection share one timer, driven by the connection, so that a request answered in time sets none.
-//! A caller in another runtime has a [`CallerTimer`], since its runtime may run while the connection's does not.
+//! Callers in the connection's runtime share one timer, which the connection drives, so a request that
+//! completes in time never sets a timer. A caller in another runtime uses a [`CallerTimer`], because its
+//! runtime may keep running while the connection's does not.
 //!
-//! A timer that fires late lets the reader go first: while this process stood still, responses may have reached the socket in time.
+//! A timer that fires late lets the reader run first, because responses may have reached the socket on time
+//! while this process was stalled.
 
 use std::{
     convert::Infallible,
@@ -29,12 +31,12 @@ use crate::{
     runtime::tasks::current_runtime,
 };
 
-/// The timer of one connection. The limits of its requests are in its table.
+/// A connection's shared timer. The requests' time limits are stored in the pending table.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     /// The runtime of the connection's tasks; `None` if there are none.
     runtime: Option<runtime::Id>,
-    /// Notified of a limit before the one that [`run`](Self::run) waits for.
+    /// Notified when a request expires earlier than the time for which [`run`](Self::run) is sleeping.
     earlier: Notify,
 }
 
@@ -53,7 +55,8 @@ impl Deadlines {
         self.runtime == runtime
     }
 
-    /// The timer that the caller of a request needs, if it has a limit and the caller is outside the connection's runtime.
+    /// Returns a timer for the caller if the request has a time limit and the caller is outside the
+    /// connection's runtime.
     #[inline]
     pub(crate) fn caller_timer(&self, terms: &Terms) -> Option<CallerTimer> {
         let limit = terms.first_timer()?;
@@ -61,13 +64,13 @@ impl Deadlines {
         is_outside.then(|| CallerTimer::at(limit))
     }
 
-    /// The table has a limit before the one that [`run`](Self::run) waits for.
+    /// Wakes [`run`](Self::run) because the table now contains an earlier time limit.
     pub(crate) fn notify_earlier(&self) {
         self.earlier.notify_one();
     }
 
-    /// Passes each request of `table` whose limit has come to `cancel`, for ever. A caller that drops the future has to end the pending
-    /// requests.
+    /// Calls `cancel` for each request in `table` as it expires. Never returns. Whoever drops this future
+    /// must fail the pending requests.
     pub(crate) async fn run(
         &self,
         table: &GenerationTable,
@@ -110,7 +113,7 @@ impl CallerTimer {
         Self(Some(Box::pin(sleep_until(limit))))
     }
 
-    /// Ready when a limit of `terms` has come. Pending for ever after the deadline.
+    /// Ready whenever a time limit in `terms` expires. Stays pending once the deadline has been reported.
     pub(crate) fn poll_expired(
         &mut self,
         terms: &Terms,
@@ -122,8 +125,9 @@ impl CallerTimer {
             match (terms.next_timer(now), terms.deadline.at()) {
                 (Some(next), _) => timer.as_mut().reset(next),
                 (None, Some(at)) if timer.deadline() <= at && now - at >= MAX_CATCH_UP => {
-                    // The whole process may have stood still, so the reader gets its time, once. A response wakes the caller. A timer
-                    // that is less late does not wait, since its deadline has to hold while the reader's runtime does not run.
+                    // The timer is so late that the whole process may have stalled. Give the reader one
+                    // chance to catch up; a response will wake the caller. Smaller delays get no such grace,
+                    // because the deadline must hold even when the reader's runtime is not running.
                     timer.as_mut().reset(now + MAX_CATCH_UP);
                     continue;
                 }
@@ -140,10 +144,10 @@ impl CallerTimer {
 /// Whether the socket may hold a response that arrived before the deadline of `record`. What had arrived by `caught_up` has been read.
 fn may_have_unread_response(record: &RequestRecord, caught_up: Instant, now: Instant) -> bool {
     let Some(deadline) = record.terms.deadline.at() else { return false };
-    // A request that expires on silence also needs what has arrived after its deadline.
+    // With `ExpiryPolicy::OnSilence`, data that arrived after the deadline matters too.
     let has_read = deadline <= caught_up && record.terms.expiry == ExpiryPolicy::AtDeadline;
     if has_read || now <= deadline {
-        // The reader has had its turn since the deadline, or the timer is not late for it.
+        // The reader has caught up since the deadline, or the timer is not late.
         return false;
     }
     record.snapshot(now).is_some_and(|request| request.stage == Some(Stage::AwaitingResponse))

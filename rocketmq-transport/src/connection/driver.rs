@@ -1,4 +1,4 @@
-//! The task of a connection, which closes it in order.
+//! The driver task, which supervises a connection's reader and writer and shuts the connection down.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::{
     io::stream::WriteHalf,
 };
 
-/// Runs reader and writer until one of them ends or the connection is stopped, and then closes it.
+/// Runs the reader and writer until either exits or the connection is stopped, then closes the connection.
 ///
-/// The guard exists before the first poll, which may never come.
+/// The guard is created outside the future, because the future may never be polled.
 pub(super) fn drive(
     connection: Arc<Connection>,
     reader: Reader,
@@ -48,8 +48,8 @@ pub(super) fn drive(
     }
 }
 
-/// The order of closing: record the cause, refuse new requests, stop the writer and await its final count, read what the socket
-/// holds, and only then end the pending requests.
+/// Shuts down in this order: record the cause, refuse new requests, stop the writer and await its final
+/// count, read what the socket holds, and only then fail the pending requests.
 async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     let connection = Arc::clone(&guard.connection);
     let stop_reader = CancellationToken::new();
@@ -64,7 +64,8 @@ async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     let stop = connection.stop_requested();
     guard.cause = connection.explain(cause_of(stop, read_end.as_ref(), write_end.as_ref()));
     tracing::info!(peer = %connection.shared.keeper.peer, cause = %guard.cause, "connection closing");
-    // Before requests are refused: those that look for another connection find out why this one failed.
+    // Record the cause before refusing requests, so that a request looking for another connection can see why
+    // this one failed.
     connection.set_closing(guard.cause.clone(), Instant::now());
     connection.shared.close_table(&guard.cause);
     connection.shared.lanes.close();
@@ -92,7 +93,7 @@ async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     drop(guard);
 }
 
-/// The cause of the close: that of the request to stop, or of the task that ended first.
+/// The close cause, taken from the stop request or from the task that exited first.
 fn cause_of(
     stop: Option<&Stop>,
     read_end: Option<&Result<ReadEnd, JoinError>>,
@@ -116,7 +117,7 @@ async fn shut_down(half: Option<WriteHalf>, until: Option<Instant>) -> Option<Wr
     Some(half)
 }
 
-/// Ends all pending requests, whatever ends the task of the connection.
+/// Fails all pending requests when dropped, however the driver task exits.
 struct EndGuard {
     connection: Arc<Connection>,
     cause: CloseCause,
@@ -128,7 +129,7 @@ impl Drop for EndGuard {
         connection.set_closing(self.cause.clone(), at);
         connection.shared.close(&self.cause, at);
         connection.set_ended();
-        // Last, so that the keeper finds the connection ended.
+        // Notify the channel's maintenance task (the keeper) last, so that it sees the connection as closed.
         connection.shared.keeper.notify();
     }
 }

@@ -1,4 +1,5 @@
-//! Carries out what the transitions of a record require: in lane and table, in the log, and at the keeper.
+//! Applies the side effects of a request's state transitions: updates the write queues (lanes) and the
+//! pending table, logs, and notifies the channel's maintenance task (the keeper).
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +20,7 @@ use crate::{
 };
 
 impl ConnectionShared {
-    /// Applies a deadline, a start-by instant or the drop of the caller.
+    /// Cancels the request because its deadline or start-by time has passed, or its caller dropped it.
     pub(crate) fn cancel(&self, record: &Arc<RequestRecord>, cancellation: Cancellation, now: Instant) {
         let effect = record.cancel(cancellation, now);
         let is_response_timeout = cancellation == Cancellation::DeadlineExpired
@@ -62,21 +63,22 @@ impl ConnectionShared {
         self.note_unwritten(record);
     }
 
-    /// Has the keeper check for a stalled write at the deadline of a request that has ended unwritten.
+    /// For a request that was cancelled before being written, asks the keeper to check for a stalled write at
+    /// the request's deadline.
     fn note_unwritten(&self, record: &RequestRecord) {
         if record.terms.deadline.at().is_some_and(|due| self.liveness.mark_unwritten(due)) {
             self.keeper.notify();
         }
     }
 
-    /// A response arrived for a frame of which nothing had been sent.
+    /// Handles a response to a request that had not been sent yet.
     #[cold]
     pub(crate) fn reject_response(&self, response: &Command) {
         self.table.count_unsolicited();
         self.unsolicited_response(response.opaque().0, true);
     }
 
-    /// Completes the requests of `responses`, which are removed. `completions` is reused memory.
+    /// Drains `responses` and completes their requests. `completions` is a reusable scratch buffer.
     pub(crate) fn complete(&self, responses: &mut Vec<Command>, completions: &mut Completions, now: Instant) {
         self.liveness.mark_response(now);
         match self.pending.of(self.owner()) {
@@ -97,19 +99,20 @@ impl ConnectionShared {
         }
     }
 
-    /// A handle to the response of a request that has ended without it.
+    /// Returns a handle for receiving a late response to `record`.
     pub(crate) fn late_answer(&self, record: &Arc<RequestRecord>) -> LateAnswer {
         LateAnswer::new(Arc::clone(record), Arc::clone(&self.late))
     }
 
-    /// Evicts the tombstones made at `horizon` or before. Returns when the oldest of the others was made.
+    /// Evicts the tombstones created at or before `horizon`, and reports when the oldest remaining one was
+    /// created.
     pub(crate) fn evict_until(&self, horizon: Option<Instant>) -> Option<Instant> {
         let (evicted, oldest) = self.table.evict_until(horizon);
         self.evict(&evicted);
         oldest
     }
 
-    /// The reader has found the socket empty, as requested.
+    /// Called when the reader has drained the socket for a requested check.
     pub(crate) fn socket_is_empty(&self, now: Instant) {
         self.liveness.mark_empty(now);
         self.keeper.notify();
@@ -122,7 +125,7 @@ impl ConnectionShared {
         }
     }
 
-    /// False if the record was removed before.
+    /// Returns `false` if the record was already removed.
     fn remove(&self, record: &Arc<RequestRecord>, removal: Removal) -> bool {
         let (is_removed, change) = self.table.remove(record, removal);
         if change == Change::NotifyKeeper {
@@ -139,7 +142,8 @@ impl ConnectionShared {
             check_at = check_at.map(|at| at.max(now));
         }
         let change = self.table.add_tombstone(record, check_at, now);
-        // Abandoned requests must not end others: the oldest are forgotten, and the connection stays.
+        // Forget the oldest tombstones rather than close the connection: abandoned requests must not cause
+        // others to fail.
         self.evict(&self.table.evict_beyond(self.config.max_tombstones));
         if change == Change::NotifyKeeper {
             self.keeper.notify();
@@ -174,7 +178,8 @@ impl ConnectionShared {
 
     fn unsolicited_response(&self, opaque: i32, ever_used: bool) {
         if self.has_ended.load(Relaxed) {
-            // A runtime that ends can drop the driver while another thread still polls the reader. The request may have been pending until then.
+            // A runtime that is shutting down can drop the driver while another thread still polls the
+            // reader. The request may have been pending until then.
             return;
         }
         self.keeper.metrics.unsolicited();

@@ -1,4 +1,4 @@
-//! A connection as its channel and its callers hold it.
+//! The handle through which a channel and its callers use a connection.
 
 use std::{
     fmt,
@@ -16,8 +16,9 @@ use crate::{
     io::stream::{Io, Stream},
 };
 
-/// One generation: a socket, its tasks, and its pending requests.
-// Every call changes the count of its `Arc`. The alignment keeps that out of the cache line of the fields, which calls only read.
+/// One physical connection (a generation): a socket, its tasks, and its pending requests.
+// Every call changes the `Arc`'s reference count. The alignment keeps the count off the cache line of the
+// fields, which calls only read.
 #[repr(align(64))]
 pub(crate) struct Connection {
     pub(crate) shared: Arc<ConnectionShared>,
@@ -61,8 +62,8 @@ impl Connection {
         }
     }
 
-    /// Closes the connection. Pending requests end with `cause`; the first cause counts. With `linger` the write side is shut down and
-    /// responses are read for that long, unless a later call has none.
+    /// Closes the connection. Pending requests fail with `cause`; the first cause wins. With `linger` the
+    /// write side is shut down and responses are read for that long, unless a later call passes `None`.
     pub(crate) fn stop(&self, cause: CloseCause, linger: Option<Duration>) {
         if linger.is_none() {
             self.no_linger.cancel();
@@ -73,7 +74,8 @@ impl Connection {
         }
     }
 
-    /// The cause of the close, which is another one if the peer closed a connection in plain text before it had sent anything.
+    /// Refines `cause` to `NeverResponded` if the peer closed a plaintext connection without sending
+    /// anything.
     pub(super) fn explain(&self, cause: CloseCause) -> CloseCause {
         let is_silent = self.is_plain && self.shared.liveness.last_received().is_none();
         match cause {
@@ -86,17 +88,17 @@ impl Connection {
         self.stop.get()
     }
 
-    /// Records the cause of the close; the first one counts.
+    /// Records the cause of the close; the first one wins.
     pub(super) fn set_closing(&self, cause: CloseCause, at: Instant) {
         let _ = self.closing.set(Closing { cause, at });
     }
 
-    /// Why and when it ended or began to end.
+    /// Why and when the connection began to close.
     pub(crate) fn closing(&self) -> Option<&Closing> {
         self.closing.get()
     }
 
-    /// All tasks have ended and nothing is pending.
+    /// Records that all tasks have exited and no request is pending.
     pub(super) fn set_ended(&self) {
         self.ended.cancel();
     }

@@ -25,12 +25,13 @@ use crate::{
     runtime::panic::{UserCode, catch_async},
 };
 
-/// Starts the handler for the requests that arrive on one connection. Its drop ends them.
+/// Spawns a handler task for each request that arrives on a connection. Dropping this value aborts the tasks.
 #[derive(Debug)]
 pub(crate) struct Inbound {
     peer: Peer,
     handler: Option<Arc<dyn PeerRequestHandler>>,
-    /// [`Class::Data`] has the requests that are handled, and [`Class::Control`] the responses that wait for the socket.
+    /// [`Class::Data`] limits the requests being handled, and [`Class::Control`] the responses waiting to be
+    /// written.
     budget: Arc<PeerBudget>,
     tasks: JoinSet<()>,
     /// Each task holds a copy, so that a close of the transport waits for it.
@@ -78,11 +79,12 @@ impl Inbound {
         };
         tracing::trace!(peer = %self.peer, opaque, code = code.0, status = refusal.code.0, "request of the peer refused");
         shared.table.count_dropped_peer_request();
-        // It is counted already, whether or not the refusal is dropped.
+        // Ignore the result: the request has already been counted as dropped.
         writer.write(&refusal);
     }
 
-    /// The peer does not learn that a one-way request was refused, so the application has to.
+    /// Logs a rate-limited warning. The peer is not told that a one-way request was refused, so the loss
+    /// would otherwise go unnoticed.
     fn warn_of_limit(&mut self, Code(code): Code, now: Instant) {
         if self.warned_at.is_none_or(|at| now.duration_since(at) >= WARNING_INTERVAL) {
             self.warned_at = Some(now);
@@ -110,7 +112,7 @@ impl Inbound {
             let handled = catch_async(UserCode::Handler, async { handler.handle(&peer, request).await });
             let response = match timeout(limit, handled).await {
                 Ok(Ok(response)) => response,
-                // The panic message may contain a message of a user, so only the panic hook has it.
+                // The panic message may contain user data, so leave it to the panic hook.
                 Ok(Err(_)) => {
                     tracing::error!(%peer, opaque, "the handler of a peer's request panicked");
                     Some(refusal(Code::SYSTEM_ERROR, "the handler panicked".into()))

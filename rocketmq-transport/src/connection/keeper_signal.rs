@@ -1,4 +1,5 @@
-//! How the connections of a channel notify its keeper, and what they record together.
+//! State shared between a channel's connections and its maintenance task (the keeper), including the signal
+//! that wakes the keeper.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -16,10 +17,12 @@ use crate::{
 /// Shared by the keeper of a channel and all its connections.
 #[derive(Debug)]
 pub(crate) struct KeeperSignal {
-    /// For the log. The span of a connection has it too, but is filtered out below `info`.
+    /// The peer, for log lines. The connection's span also records it, but that span is disabled unless
+    /// `info` is enabled.
     pub(crate) peer: Peer,
     notify: Notify,
-    /// Whether as many draining connections as allowed have callers that wait. It publishes nothing else, hence `Relaxed`.
+    /// Whether the number of draining connections with waiting callers has reached its limit. The flag
+    /// synchronises no other memory, hence `Relaxed`.
     is_crowded: AtomicBool,
     /// When the last late response arrived on any of the connections, and how late it was.
     last_late: Mutex<Option<(Instant, Duration)>>,
@@ -40,14 +43,15 @@ impl KeeperSignal {
         }
     }
 
-    /// Has the keeper check its connections.
+    /// Wakes the keeper to check its connections.
     pub(crate) fn notify(&self) {
-        // A keeper whose runtime is not driven may have been replaced: all that wait are woken, and the next to wait.
+        // A replaced keeper in a stalled runtime may still be waiting. Wake all current waiters, and store a
+        // permit for the next one.
         self.notify.notify_waiters();
         self.notify.notify_one();
     }
 
-    /// Waits for a notification; an earlier one counts. Cancel safe.
+    /// Waits for a notification; one sent before the call also counts. Cancel safe.
     pub(crate) async fn notified(&self) {
         self.notify.notified().await;
     }

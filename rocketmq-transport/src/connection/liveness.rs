@@ -1,4 +1,5 @@
-//! When a connection was last used and received something, and the checks of its socket.
+//! A connection's activity timestamps, and socket checks: requests for the reader to drain the socket before
+//! a timeout is acted on.
 
 use std::{
     pin::pin,
@@ -14,8 +15,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Instants of a connection's life, in nanoseconds since it was opened. Each value stands for itself and publishes nothing else,
-/// hence `Relaxed`, except for `checks_done`.
+/// Activity timestamps, in nanoseconds since the connection opened. The values are independent and
+/// synchronise no other memory, hence `Relaxed`, except for `checks_done`.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     opened: Instant,
@@ -24,20 +25,23 @@ pub(crate) struct Liveness {
     last_received: AtomicU64,
     /// 0 until a response was received.
     last_response: AtomicU64,
-    /// When a read has last ended within a frame. 0 until one has.
+    /// When a read last stopped in the middle of a frame, or 0 if none has.
     last_partial: AtomicU64,
-    /// When frames have last been arriving without a break for some time. 0 until they have.
+    /// When the link was last congested, meaning that frames had been arriving without a break for some time.
+    /// 0 if it never was.
     last_congested: AtomicU64,
-    /// Since when the socket has accepted none of the bytes that wait. 0 while the writer is not blocked.
+    /// When the writer became blocked on the socket, or 0 if it is not blocked.
     blocked_since: AtomicU64,
-    /// The earliest deadline of the requests that have ended unwritten since then. `u64::MAX` if none has.
+    /// The earliest deadline among requests cancelled unwritten since `blocked_since`, or `u64::MAX` if there
+    /// are none.
     unwritten_due: AtomicU64,
     /// The highest version of a response. Negative until one was received.
     peer_version: AtomicI32,
     /// When the reader last found the socket empty on request.
     last_empty: AtomicU64,
     check: Notify,
-    /// The number of checks requested so far. Instants cannot tell them apart, since the clock may stand still.
+    /// The number of checks requested so far. Timestamps could not tell them apart, since the clock may not
+    /// advance between them.
     checks_requested: AtomicU64,
     /// How many of those requests the reader has served. Its `Release` publishes the completed requests to the `Acquire` in
     /// [`catch_up`](Self::catch_up).
@@ -86,29 +90,30 @@ impl Liveness {
         self.opened + Duration::from_nanos(self.last_used.load(Relaxed))
     }
 
-    /// Whether it was unused for longer than `limit`.
+    /// Whether the connection has been unused for longer than `limit`.
     #[inline]
     pub(crate) fn is_idle(&self, now: Instant, limit: Duration) -> bool {
         let unused = self.since_opened(now).saturating_sub(self.last_used.load(Relaxed));
         Duration::from_nanos(unused) > limit
     }
 
-    /// An attempt to release the memory of the last burst begins.
+    /// Records the start of an attempt to release spare memory.
     pub(crate) fn begin_shrinking(&self, now: Instant) {
         self.is_shrunk.store(true, Relaxed);
         self.last_attempt.store(self.since_opened(now), Relaxed);
     }
 
-    /// All memory of the last burst was released.
+    /// Records that all spare memory has been released.
     pub(crate) fn finish_shrinking(&self, now: Instant) {
         self.last_shrunk.store(self.since_opened(now), Relaxed);
     }
 
-    /// When to release the memory of a burst: once the connection has been quiet for a while, or after some time if it never is.
+    /// When to release memory left over from a burst: once the connection has been quiet for a while, or
+    /// periodically if it is never quiet.
     pub(crate) fn shrink_at(&self) -> Instant {
         let [last_shrunk, last_attempt] = [&self.last_shrunk, &self.last_attempt]
             .map(|value| self.opened + Duration::from_nanos(value.load(Relaxed)));
-        // An attempt visits all pending requests, so it must not follow each event of one of them.
+        // Space the attempts out, because each one scans all pending requests.
         (self.last_used() + QUIET).min(last_shrunk + MAX_RETAINED).max(last_attempt + QUIET)
     }
 
@@ -150,12 +155,12 @@ impl Liveness {
         self.instant(self.last_congested.load(Relaxed))
     }
 
-    /// When a response has last arrived, or a part of a frame that may be one.
+    /// When a response, or a partial frame that may be a response, last arrived.
     pub(crate) fn last_progress(&self) -> Option<Instant> {
         self.last_response().max(self.instant(self.last_partial.load(Relaxed)))
     }
 
-    /// The socket has refused bytes at `now`. Only the writer calls this, so no other write can be lost.
+    /// Records that a write blocked at `now`. Only the writer calls this, so updates cannot race.
     pub(crate) fn mark_write_blocked(&self, now: Instant) {
         if self.blocked_since.load(Relaxed) == 0 {
             self.blocked_since.store(self.since_opened(now).max(1), Relaxed);
@@ -174,14 +179,15 @@ impl Liveness {
         self.last_progress().max(Some(blocked_since))
     }
 
-    /// Records that a request which is `due` then has ended unwritten. Returns whether that moves
-    /// [`write_silent_at`](Self::write_silent_at) forward.
+    /// Records that a request with the deadline `due` was cancelled before being written. Returns whether
+    /// this may make [`write_silent_at`](Self::write_silent_at) earlier.
     pub(crate) fn mark_unwritten(&self, due: Instant) -> bool {
         let due = self.since_opened(due);
         self.blocked_since.load(Relaxed) != 0 && self.unwritten_due.fetch_min(due, Relaxed) > due
     }
 
-    /// When a stalled write counts as silence of the peer. `None` while it has cost no request.
+    /// When a stalled write starts to count as a silent peer. `None` until a request has been cancelled
+    /// behind the stall.
     pub(crate) fn write_silent_at(&self, min_silence: Duration) -> Option<Instant> {
         let due = Some(self.unwritten_due.load(Relaxed)).filter(|due| *due != u64::MAX)?;
         let silent_at = self.write_stalled_since()?.checked_add(min_silence)?;
@@ -194,7 +200,7 @@ impl Liveness {
         version > self.peer_version.load(Relaxed)
     }
 
-    /// Only the reader calls this, so no other write can be lost.
+    /// Only the reader calls this, so updates cannot race.
     pub(crate) fn set_version(&self, version: i32) {
         self.peer_version.store(version, Relaxed);
     }
@@ -217,7 +223,7 @@ impl Liveness {
                 notified.await;
             }
         });
-        // In steps, so that another stall of the runtime cannot use up the reader's time.
+        // Wait in steps, so that another runtime stall cannot use up the reader's time.
         for _ in 0..CATCH_UP_STEPS {
             if timeout(MAX_CATCH_UP / CATCH_UP_STEPS, &mut done).await.is_ok() {
                 return;
@@ -225,7 +231,7 @@ impl Liveness {
         }
     }
 
-    /// Has the reader read until the socket is empty.
+    /// Asks the reader to read until the socket is empty.
     pub(crate) fn request_socket_check(&self) {
         self.checks_requested.fetch_add(1, Relaxed);
         self.check.notify_one();
@@ -241,7 +247,7 @@ impl Liveness {
         self.checks_requested.load(Relaxed)
     }
 
-    /// The reader has served the first `requested` requests for a check.
+    /// Records that the reader has completed the first `requested` checks.
     pub(crate) fn finish_checks(&self, requested: u64) {
         self.checks_done.store(requested, Release);
         self.check_done.notify_waiters();
@@ -251,12 +257,12 @@ impl Liveness {
         self.last_empty.store(self.since_opened(now), Relaxed);
     }
 
-    /// When the reader last found the socket empty on request; when it was opened if it never did.
+    /// When a check last found the socket empty, or when the connection opened if none has.
     pub(crate) fn last_empty(&self) -> Instant {
         self.opened + Duration::from_nanos(self.last_empty.load(Relaxed))
     }
 
-    /// The instant for a value that is 0 while unset.
+    /// Converts a stored timestamp, where 0 means unset.
     fn instant(&self, nanos: u64) -> Option<Instant> {
         (nanos != 0).then(|| self.opened + Duration::from_nanos(nanos))
     }

@@ -1,7 +1,7 @@
 //! Whether a request that expires [on silence](ExpiryPolicy::OnSilence) continues after its budget.
 //!
-//! A connection is one stream. So a response that the peer has sent in time can wait there behind others, but never behind the response
-//! to a request that was made after that time.
+//! A connection is a single ordered stream. A response that the peer sent on time can be delayed behind other
+//! responses, but never behind the response to a request that was made after the budget ran out.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::core::{
 };
 
 impl ConnectionShared {
-    /// When to look again at a request whose `limit` has come at `now`. `None` if the limit applies.
+    /// Returns when to recheck a request whose `limit` expired at `now`, or `None` if the request should time
+    /// out now.
     pub(crate) fn overtime(
         &self,
         record: &RequestRecord,
@@ -27,7 +28,8 @@ impl ConnectionShared {
         }
         let budget = record.terms.deadline.budget();
         let written = match record.snapshot(now)?.stage? {
-            // It continues until the write has stalled for both of its budgets: to start, and to be answered.
+            // Keep going until the write has stalled for two budgets: one for starting and one for the
+            // response.
             Stage::Writing => {
                 let stalled_since = self.liveness.write_stalled_since().unwrap_or(now);
                 return stalled_since
@@ -35,13 +37,14 @@ impl ConnectionShared {
                     .filter(|silent_at| now < *silent_at);
             }
             Stage::AwaitingResponse => record.clock().marked_at(),
-            // Nothing of it has left, so its end wastes nothing.
+            // Nothing has been written, so timing out wastes no work.
             _ => return None,
         };
         let mut due = written.checked_add(budget)?;
         let is_held = !record.terms.suspend.is_zero() && record.terms.suspend < budget;
         if is_held && let Some(congested) = self.liveness.last_congested() {
-            // A broker reads no requests while its responses pile up, so it may have begun to hold this one that late.
+            // A broker stops reading while its responses back up, so this long poll may have started only
+            // when the congestion cleared.
             due = congested.clamp(written, due).checked_add(budget)?;
         }
         if now < due {
@@ -51,25 +54,29 @@ impl ConnectionShared {
         Some(silent_at.min(now + (budget / CHECKS_PER_BUDGET).max(TIMER_STEP)))
     }
 
-    /// When the overdue response to `record` counts as lost, unless more arrives. `None` if it does already.
+    /// When the overdue response to `record` will count as lost if no more data arrives. `None` if it already
+    /// counts as lost.
     fn silent_at(&self, record: &RequestRecord) -> Option<Instant> {
         let (made, answered) = self.table.requests_from(record.opaque);
         let made_in_time = record.fix_requests_in_time(made);
         let budget = record.terms.deadline.budget();
         let silence = if answered > made_in_time {
-            // The peer has answered a request from after the budget.
+            // The peer has responded to a request made after the budget ran out, so this response was not
+            // sent on time.
             return None;
         } else if answered > 0 {
-            // Brokers answer in several threads, so the response may still be in the stream, as long as that flows.
+            // Brokers respond from several threads, so the response may still be in transit as long as data
+            // keeps arriving.
             self.config.min_silence
         } else {
-            // The peer is still at earlier requests. The time for which it may hold this one is over.
+            // The peer is still responding to earlier requests. This request's hold time is over, so exclude
+            // it.
             budget.checked_sub(record.terms.suspend).unwrap_or(budget)
         };
         self.liveness.last_progress()?.checked_add(silence)
     }
 }
 
-/// How often an overdue request looks for the responses to later ones.
+/// How many times per budget an overdue request checks whether later requests have completed.
 const CHECKS_PER_BUDGET: u32 = 10;
 const TIMER_STEP: Duration = Duration::from_millis(1);

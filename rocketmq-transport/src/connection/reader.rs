@@ -24,17 +24,17 @@ pub(super) struct Reader {
     completions: Completions,
     /// When the first byte of the incomplete frame in the buffer was read.
     partial_since: Option<Instant>,
-    /// Since when each read has ended within a frame.
+    /// The start of the current run of reads that all stopped in the middle of a frame.
     behind_since: Option<Instant>,
     /// During a socket check, how many checks had been requested when it began.
     check: Option<u64>,
     inbound: Inbound,
 }
 
-/// How the reader ended.
+/// Why the reader exited.
 #[derive(Debug)]
 pub(super) enum ReadEnd {
-    /// It was stopped, and can read on.
+    /// The reader was told to stop, and can be resumed.
     Stopped(Box<Reader>),
     /// The stream ended.
     Failed(CloseCause),
@@ -67,14 +67,14 @@ impl Reader {
 
     /// Reads to the end of the stream, or to `until`: the peer may still answer after our side was shut down.
     pub(super) async fn read_to_end(mut self, until: Instant) {
-        // Whatever ends the stream, the responses before it have completed their requests.
+        // Ignore the result: every response read before an error has already completed its request.
         let _ = timeout_at(until, self.read()).await;
     }
 
     /// Reads what the socket holds now, without waiting for more.
     pub(super) async fn read_available(mut self) {
         for _ in 0..MAX_LAST_READS {
-            // The yield lets the runtime learn what has arrived; the read is polled first.
+            // Yield so that the runtime polls for socket readiness. The read is polled first.
             let empty = async {
                 tokio::task::yield_now().await;
             };
@@ -116,7 +116,7 @@ impl Reader {
             () = shared.liveness.socket_check_requested() => {}
         }
         self.check = Some(shared.liveness.checks_requested());
-        // The yield lets the runtime learn what has arrived.
+        // Yield so that the runtime polls for socket readiness.
         tokio::task::yield_now().await;
         Ok(())
     }
@@ -129,7 +129,7 @@ impl Reader {
             () = std::future::ready(()) => {}
         }
         if !tokio::task::coop::has_budget_remaining() {
-            // Tokio has refused the read to let other tasks run, so the socket may hold more.
+            // The task has used up tokio's cooperative budget, so the socket may still hold data.
             tokio::task::yield_now().await;
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Records the version that `response` names, unless the peer has only passed it on from another client.
+    /// Records the version in `response`, unless the peer only relayed the response from another client.
     #[inline]
     fn learn_version(&self, response: &Command) {
         let ConnectionShared { liveness, table, .. } = &*self.shared;
@@ -203,7 +203,7 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        // Nothing more is read, so nobody has to wait for a check.
+        // Nothing more will be read, so release all current and future waiters for a socket check.
         self.shared.liveness.finish_checks(u64::MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! Our responses to requests of the peer. They are written like one-way requests, within limits of their own.
+//! Writes responses to peer-initiated requests. They are queued like one-way requests, under separate limits.
 
 use std::{sync::Arc, task::Waker, time::Duration};
 
@@ -47,8 +47,9 @@ impl ResponseWriter {
         &self.shared
     }
 
-    /// Queues `response` for the socket. False if it is dropped because too many wait. The peer receives [`Code::SYSTEM_ERROR`] in place of a
-    /// response that cannot be encoded, and nothing for a one-way request.
+    /// Queues `response` for the socket. Returns `false` if it is dropped because too many responses are
+    /// queued. The peer receives [`Code::SYSTEM_ERROR`] in place of a response that cannot be encoded, and
+    /// nothing for a one-way request.
     pub(super) fn write(&self, response: &Response) -> bool {
         if self.is_oneway {
             return true;
@@ -83,7 +84,7 @@ impl ResponseWriter {
             suspend: Duration::ZERO,
         };
         let clock = StageClock::start(Stage::BeforeWrite, now);
-        // It is in the lane alone: the table has the requests of this side.
+        // The record goes only into the write queue (lane). The pending table tracks only our own requests.
         let record = RequestRecord::new(self.opaque, terms, frame, permit, clock, Waker::noop());
         // A connection that has ended needs no response.
         let _ = self.shared.lanes.push(&Arc::new(record));

@@ -1,4 +1,5 @@
-//! What the caller, the reader, the writer and the keeper share of one connection.
+//! Connection state shared by callers, the reader, the writer and the channel's maintenance task (the
+//! keeper).
 
 use std::sync::Arc;
 
@@ -70,7 +71,7 @@ impl ConnectionShared {
         self.table.owner()
     }
 
-    /// Registers a request and queues its frame. A returned timer is the caller's to poll.
+    /// Registers a request and queues its frame. If a timer is returned, the caller must poll it.
     #[inline]
     pub(crate) fn submit(
         &self,
@@ -86,7 +87,8 @@ impl ConnectionShared {
         Ok(timer)
     }
 
-    /// Frames are about to be written. Notifies the keeper if it has to watch for the end of this burst.
+    /// Records that frames are about to be written. Notifies the keeper if it has to watch for the end of
+    /// this burst.
     #[inline]
     pub(crate) fn mark_used(&self, now: Instant) {
         self.liveness.mark_used(now);
@@ -95,8 +97,8 @@ impl ConnectionShared {
         }
     }
 
-    /// Releases the memory that only a burst needs, and has writer and reader do the same. False if so much is pending that another
-    /// call is needed later.
+    /// Releases memory left over from a burst, and asks the writer and reader to do the same. Returns `false`
+    /// if so many requests are pending that another call is needed later.
     pub(crate) fn shrink(&self, now: Instant) -> bool {
         // Set first, so that a use from now on notifies the keeper again.
         self.liveness.begin_shrinking(now);
@@ -112,10 +114,11 @@ impl ConnectionShared {
         is_done
     }
 
-    /// Accepts no more requests; those in flight are finished.
+    /// Stops accepting requests and lets those in flight finish.
     ///
-    /// Silence and timeouts retire no connection while the maximum number of draining connections have callers that wait: these keep
-    /// their connections, and their number would grow without bound.
+    /// Silence and timeouts do not retire the connection if the maximum number of draining connections
+    /// already have waiting callers. Such connections stay open, so their number would otherwise grow without
+    /// bound.
     pub(crate) fn retire(&self, reason: RetireReason, now: Instant) {
         let by_evidence = matches!(reason, RetireReason::Silence | RetireReason::Timeout);
         if !(by_evidence && self.keeper.is_crowded()) && self.table.retire(reason, now) {
@@ -131,7 +134,7 @@ impl ConnectionShared {
         self.keeper.metrics.disconnected(phase, cause);
     }
 
-    /// Ends all pending requests, after the writer has stopped and the reader has read what the socket held.
+    /// Fails all pending requests, after the writer has stopped and the reader has read what the socket held.
     pub(crate) fn close(&self, cause: &CloseCause, now: Instant) {
         self.has_ended.store(true, Relaxed);
         self.stalls.rest(now);

@@ -1,6 +1,8 @@
 //! The writer task, the only owner of the write half.
 //!
-//! It offers frames to the socket for one poll at a time and applies what the socket accepted.
+//! The writer takes frames from the write queues (lanes) and offers them to the socket for one poll at a
+//! time. It then settles each frame by telling the request's record how much the socket accepted. Untouched
+//! frames go back to their lane, where they can still be withdrawn.
 
 use std::{
     fmt,
@@ -78,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// Runs until the writer ends. What was accepted of a started frame is final then.
+    /// Runs until the writer stops or fails. After that, no more bytes of a partly written frame are sent.
     pub(super) async fn run(mut self) -> (WriteEnd, WriteHalf) {
         let end = loop {
             if self.batch.0.is_empty() && !self.needs_flush {
@@ -165,7 +167,7 @@ impl Writer {
         })
     }
 
-    /// Returns also how many bytes the socket was offered.
+    /// Polls one write. Also returns how many bytes were offered.
     fn poll_socket(&mut self, cx: &mut Context<'_>) -> (Poll<io::Result<usize>>, usize) {
         let pieces = self.batch.layout(&mut self.staging, self.window);
         let slices = Vec::from_iter(pieces.iter().map(|piece| {
@@ -201,7 +203,8 @@ impl Writer {
             for BatchEntry { record, frame, .. } in entries.drain(started..) {
                 settle(shared, &record, Accepted::Nothing(frame), now);
             }
-            // A caller may have left while its frame was offered, and wait for a late response.
+            // A caller may have abandoned its request during the offer and now be waiting for a late
+            // response.
             shared.late.notify_waiters();
         }
         for entry in entries.range_mut(complete..) {
@@ -257,7 +260,8 @@ impl fmt::Debug for Writer {
     }
 }
 
-/// Lets the callers that were just answered add their next requests to the `queued` ones, so that one write carries many frames.
+/// Yields so that callers that just received responses can add their next requests to the `queued` ones. One
+/// write then carries many frames.
 async fn wait_for_callers(shared: &ConnectionShared, queued: usize) {
     tokio::task::yield_now().await;
     if shared.lanes.len() >= queued + BURST_FRAMES {
@@ -265,7 +269,7 @@ async fn wait_for_callers(shared: &ConnectionShared, queued: usize) {
     }
 }
 
-/// Tells a record how much of its offered frame was accepted, and carries out what follows.
+/// Tells a record how much of its offered frame was accepted, and applies the resulting effect.
 #[inline]
 fn settle(shared: &ConnectionShared, record: &Arc<RequestRecord>, accepted: Accepted, now: Instant) {
     let (effect, unsolicited) = record.settle(accepted, now);
@@ -298,12 +302,14 @@ fn after(start: Instant, limit: Duration) -> Instant {
     start.checked_add(limit).unwrap_or_else(|| start + FAR)
 }
 
-/// Limits of one batch. Its last frame may exceed the bytes, and is offered in part.
+/// The limits for one batch. The last frame may cross the byte limit, in which case only part of it is
+/// offered.
 const MAX_BATCH_FRAMES: usize = 256;
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// Tokio ends a yield after 61 other tasks. If it has brought this many frames, more callers are probably ready.
+/// Tokio resumes a yielded task after polling 61 others. If a yield produced this many frames, more callers
+/// are probably ready.
 const BURST_FRAMES: usize = 48;
-/// The least number of bytes offered, however little the socket takes.
+/// The minimum number of bytes offered, however little the socket takes.
 const MIN_WINDOW: usize = 1 << 10;
 /// The most bytes offered in one write to a stream whose write count is not exact: all of them count as accepted.
 const MAX_OFFERED_BYTES: usize = 16 << 10;

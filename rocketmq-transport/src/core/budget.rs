@@ -6,14 +6,18 @@
 //! Data requests and long polls are charged at all three levels. Control requests are charged at their class alone, so that
 //! heartbeats go out while data has exhausted every other limit.
 //!
-//! A request is refused at once or waits in turn: first come, first served within a class at a peer; the classes of a peer take
-//! turns, and so do the peers. **Nobody passes the waiter that is next for a limit.** What is left of that limit is kept for it, even
-//! if a smaller request would fit: otherwise small requests could starve a large one, whether they come from its own queue, from
-//! another or from [`Transport::retain`]. The unused part is smaller than the cost of that waiter, which is at most one frame. A
-//! waiter that does not fit at its class or peer has no claim above, so that an unresponsive peer leaves the others their share.
+//! A request is either refused immediately or queued. Waiters with the same class and peer are served in FIFO
+//! order; a peer's classes are served round-robin, and so are the peers.
 //!
-//! A waiter must not hold memory it has not been charged for. The budget reads no clock: a waiter expires when a caller at the same
-//! peer passes in a later time; one with a reservation expires with any caller.
+//! **No request overtakes the next waiter for a limit.** The limit's free capacity is kept for that waiter
+//! even if a smaller request would fit. Otherwise small requests could starve a large one, whether they come
+//! from the same queue, another queue or [`Transport::retain`]. The capacity left idle is less than the
+//! waiter's cost, which is at most one frame. A waiter that does not fit its class or peer limit holds back
+//! nothing at higher levels, so an unresponsive peer cannot block the others.
+//!
+//! A waiter must not hold memory it has not been charged for. The budget reads no clock: a waiter expires
+//! when a caller at the same peer passes in a later time; a waiter with a reservation expires when any caller
+//! does.
 //!
 //! [`Transport::retain`]: crate::Transport::retain
 

@@ -1,4 +1,6 @@
-//! The frames waiting for the writer: in order, withdrawable in constant time, control before data.
+//! Lanes: a connection's write queues, one for control frames and one for data.
+//!
+//! Each lane is FIFO, and control frames have priority. A queued frame can be withdrawn in constant time.
 
 use std::{
     mem,
@@ -74,7 +76,8 @@ impl<S: AsMut<LaneState>> Lanes<S> {
         Ok(())
     }
 
-    /// Removes `record`, if it is queued and not taken by the writer. Its request has been ended before.
+    /// Removes `record`, if it is queued and not taken by the writer. The request must already have been
+    /// cancelled.
     pub(crate) fn remove(&self, record: &Arc<RequestRecord>) {
         let removed = self.locked(|state| state.lane(record.terms.class).remove(record));
         drop(removed);
@@ -154,7 +157,7 @@ impl<S: AsMut<LaneState>> Lanes<S> {
         }
     }
 
-    /// Waits for the close alone, while the socket accepts nothing.
+    /// Waits only for the lanes to close. Used while the socket is full.
     pub(crate) fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
         let mut guard = self.inner.lock();
         let inner = guard.as_mut();
@@ -171,12 +174,12 @@ impl<S: AsMut<LaneState>> Lanes<S> {
         self.locked(|state| state.len())
     }
 
-    /// Has the writer release the memory of the lanes, and its own, as soon as nothing is queued.
+    /// Asks the writer to release the lanes' memory and its own as soon as nothing is queued.
     pub(crate) fn shrink(&self) {
         let mut guard = self.inner.lock();
         let inner = guard.as_mut();
         inner.shrink = true;
-        // With frames in the queue, the writer comes back by itself.
+        // If frames are queued, the writer will poll again without a wake-up.
         let waker = if inner.len() == 0 { inner.writer.take() } else { None };
         drop(guard);
         if let Some(waker) = waker {
@@ -196,7 +199,7 @@ impl<S: AsMut<LaneState>> Lanes<S> {
         }
     }
 
-    /// Drops the queued records, whose requests have been ended.
+    /// Drops the queued records, whose requests have already failed.
     pub(crate) fn clear(&self) {
         let lanes = self.locked(LaneState::take_lanes);
         drop(lanes);
@@ -286,8 +289,8 @@ impl Lane {
         self.records.push(&mut self.list, Slot { record: Some(record), frame_bytes })
     }
 
-    /// Removes `record` if its slot still holds it. The slot may have been reused, and while the writer has taken the record, it is
-    /// the writer's to free.
+    /// Removes `record` if its slot still holds it. The slot may have been reused, and while the writer has
+    /// taken the record, only the writer may free the slot.
     fn remove(&mut self, record: &Arc<RequestRecord>) -> Option<Arc<RequestRecord>> {
         let slot = record.lane_slot();
         let removed = self.records.get_mut(slot)?.record.take_if(|queued| Arc::ptr_eq(queued, record))?;

@@ -1,4 +1,5 @@
-//! Tests of record, table, lane and budget under every interleaving of their threads, with a limit on preemptions.
+//! Loom models of the request record, pending table, write queues and budget. They explore all thread
+//! interleavings up to a preemption bound.
 
 mod budget;
 mod lane;

@@ -1,4 +1,5 @@
-//! The pending-request table.
+//! The pending-request table, which matches responses to requests. Each physical connection is a generation,
+//! identified by its owner.
 
 mod completion;
 mod counters;
@@ -57,7 +58,7 @@ impl PendingRequestTable {
         table
     }
 
-    /// The table of `owner`. If there is none, the error says what every response for that owner is.
+    /// Returns the table for `owner`. If there is none, the error classifies any response for that owner.
     pub(crate) fn of(&self, owner: PendingRequestOwner) -> Result<Arc<GenerationTable>, Unmatched> {
         match self.generations.get(&owner) {
             Some(table) => Ok(Arc::clone(&table)),

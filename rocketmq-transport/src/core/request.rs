@@ -1,8 +1,11 @@
-//! The record of one request: its state behind one lock, which decides every race.
+//! The request record: one request's state behind a single lock, which resolves every race.
 //!
-//! Caller, lane and table share the record. Withdrawal against offer, response against deadline, drop against close: each is one
-//! transition under this lock. Being found in or removed from lane or table decides nothing. A transition returns an [`Effect`]
-//! for lane and table, and releases what the request held after the lock.
+//! The caller, the write queue (lane) and the pending table share the record. Withdrawal races with writing,
+//! the response with the deadline, and a drop with a close; each event is one transition under the record's
+//! lock. The lane and table are only indexes, and never determine the outcome.
+//!
+//! A transition returns an [`Effect`] to apply to the lane and table, and releases the request's resources
+//! after unlocking.
 
 mod effect;
 mod frame;
@@ -37,7 +40,7 @@ use super::{
 };
 use crate::codec::{Command, command::Opaque};
 
-/// One request, from its registration to its end or to the end of its tombstone.
+/// One request, from registration until it finishes or its tombstone is removed.
 #[derive(Debug)]
 pub(crate) struct RequestRecord {
     pub(crate) opaque: Opaque,
@@ -46,7 +49,8 @@ pub(crate) struct RequestRecord {
     lane_slot: AtomicU32,
     /// Set before the waker is taken, and read after it was registered. The lock orders these, hence `Relaxed`.
     is_overdue: AtomicBool,
-    /// How many requests were made from this one on until its budget ended. 0 before that. Only its timer uses it, hence `Relaxed`.
+    /// How many requests had been made, starting with this one, when its budget ran out; 0 until then. Only
+    /// the request's timer uses it, hence `Relaxed`.
     requests_in_time: AtomicU32,
     inner: Mutex<Inner>,
 }
@@ -91,7 +95,8 @@ impl RequestRecord {
         self.lane_slot.store(slot, Relaxed);
     }
 
-    /// The outcome, once, with the clock stopped at it. Until then the waker is registered.
+    /// Takes the outcome and the stopped clock, or registers the waker if there is no outcome yet. The
+    /// outcome is returned only once.
     #[inline]
     pub(crate) fn poll_outcome(&self, cx: &Context<'_>) -> Poll<(Outcome, StageClock)> {
         let mut inner = self.inner.lock();
@@ -133,7 +138,7 @@ impl RequestRecord {
         self.is_overdue.load(Relaxed)
     }
 
-    /// Keeps the number of requests that were `made` from this one on, at the first call. Returns that number.
+    /// Stores `made` as `requests_in_time` on the first call, and returns the stored value.
     pub(crate) fn fix_requests_in_time(&self, made: u32) -> u32 {
         self.requests_in_time.compare_exchange(0, made, Relaxed, Relaxed).err().unwrap_or(made)
     }
@@ -143,7 +148,7 @@ impl RequestRecord {
         self.inner.lock().clock
     }
 
-    /// Applies a deadline, a start-by instant or the drop of the caller.
+    /// Cancels the request because its deadline or start-by time has passed, or its caller dropped it.
     pub(crate) fn cancel(&self, cancellation: Cancellation, now: Instant) -> Effect {
         let mut deferred = Deferred::default();
         let mut inner = self.inner.lock();
@@ -172,8 +177,9 @@ impl RequestRecord {
         }
     }
 
-    /// Takes the frame for one poll of the socket; [`settle`](Self::settle) follows. `None` if the request has ended, or ends now
-    /// because a limit has passed: the writer removes it from lane and table.
+    /// Lends the frame to the writer for one socket poll, after which the writer must call
+    /// [`settle`](Self::settle). Returns `None` if the request has finished or has just timed out; the writer
+    /// then removes it from the lane and table.
     #[inline]
     pub(crate) fn offer(&self, now: Instant) -> Option<Frame> {
         if let Some(cancellation) = self.terms.expired(now) {
@@ -195,8 +201,8 @@ impl RequestRecord {
         self.inner.lock().cancel_before_start(cancellation, now, &mut deferred);
     }
 
-    /// Applies the poll for which the frame was offered, and then the events that occurred meanwhile. Returns a response to a
-    /// frame of which nothing was sent: it is unsolicited.
+    /// Records how much of the offered frame the socket accepted, then applies any events that occurred
+    /// during the offer. If a response arrived although nothing was sent, returns it as unsolicited.
     #[inline]
     pub(crate) fn settle(&self, accepted: Accepted, now: Instant) -> (Effect, Option<Command>) {
         if matches!(accepted, Accepted::All)
@@ -232,7 +238,7 @@ impl RequestRecord {
         (inner.apply(events, &self.terms, now, &mut deferred), None)
     }
 
-    /// The socket has accepted the last byte of a frame that it had accepted in part.
+    /// Records that the socket has accepted the last byte of a partly written frame.
     #[inline]
     pub(crate) fn finish(&self, now: Instant) -> Effect {
         let mut deferred = Deferred::default();
@@ -248,15 +254,16 @@ impl RequestRecord {
         }
     }
 
-    /// The writer has stopped for good before the end of this frame, on a stream whose write count is exact.
+    /// Records that the writer has stopped permanently before the end of this frame, on a stream whose write
+    /// count is exact.
     pub(crate) fn mark_incomplete(&self) {
         if let State::Writing { delivery } = &mut self.inner.lock().state {
             *delivery = FrameDelivery::Incomplete;
         }
     }
 
-    /// Applies a response with this opaque, received on the record's generation. Returns the response if it is unsolicited: the
-    /// frame has not left, no response is expected, or one was received before.
+    /// Applies a response with this opaque, received on the record's generation. Returns the response if it
+    /// is unsolicited: the frame has not been sent, no response is expected, or one was received before.
     #[inline]
     pub(crate) fn respond(
         &self,
@@ -293,10 +300,10 @@ impl RequestRecord {
         }
     }
 
-    /// The generation has closed. The writer has stopped, so a frame is offered only if the poll panicked, which counts as having
-    /// accepted all of it.
+    /// Fails the request because its connection has closed. The writer has stopped, so a frame can still be
+    /// on offer only if the write panicked. Such a frame is assumed to have been sent in full.
     pub(crate) fn close(&self, cause: &CloseCause, now: Instant) {
-        // For a one-way request that must not count as success.
+        // Treating a one-way frame as fully accepted would report success, so count it as partly accepted.
         let accepted = if self.terms.kind == Kind::Oneway { Accepted::Some } else { Accepted::All };
         drop(self.settle(accepted, now));
         let mut deferred = Deferred::default();
@@ -328,10 +335,10 @@ impl RequestRecord {
         }
     }
 
-    /// The response to a request that has ended without it, or whose caller has left just before it would have collected it.
+    /// The response to an abandoned request, including one that arrived just before the caller gave up.
     pub(crate) fn late_response(&self) -> LateResponse {
         match &self.inner.lock().state {
-            // The caller has left while the frame was offered. It is withdrawn only if no byte of it was accepted.
+            // The caller gave up during an offer. The frame is withdrawn only if no byte of it was accepted.
             State::Offered(Events { response: None, .. }) | State::Tombstone { .. } => LateResponse::Pending,
             State::Offered(Events { response: Some(response), .. })
             | State::AnsweredLate { response, .. }

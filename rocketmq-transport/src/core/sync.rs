@@ -1,4 +1,4 @@
-//! Locks and atomics: those of the standard library, or those of the model checker.
+//! Locks and atomics from the standard library, or from loom when model checking.
 
 #[cfg(not(rocketmq_loom))]
 pub(crate) use std::sync::{MutexGuard, atomic};

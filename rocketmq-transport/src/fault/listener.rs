@@ -32,7 +32,7 @@ pub(super) fn incoming(
             None => listen(address)?,
         };
         let (stream, remote) = ready!(listener.insert(open).poll_accept(context))?;
-        // If this fails, so does the first read, whose error is handled.
+        // Ignore the error: if this fails, so does the first read, whose error is handled.
         let _ = stream.set_nodelay(true);
         Poll::Ready(Ok((Stream::new(script.wrap(stream), WriteReport::Exact), remote)))
     }

@@ -1,4 +1,4 @@
-//! Injects the faults of requests.
+//! Injects request faults.
 
 use std::{net::SocketAddr, sync::Arc};
 

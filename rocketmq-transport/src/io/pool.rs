@@ -1,11 +1,12 @@
-//! Reuse of buffers for the heads of frames, and for reads.
+//! Buffer pools for frame heads and reads.
 
 use std::{fmt, sync::OnceLock};
 
 use crossbeam_queue::ArrayQueue;
 
-/// Up to `BUFFERS` buffers of up to `BYTES` each. The defaults are for heads, which the writer returns and callers take. These are mostly
-/// different threads, for which an allocator has to lock.
+/// A pool of up to `BUFFERS` buffers of up to `BYTES` each. The defaults suit frame heads, which callers take
+/// and the writer returns. They usually run on different threads, where allocating and freeing would take the
+/// allocator's lock.
 ///
 /// The queue is allocated with the first buffer: a transport may have many peers that are never written to.
 #[derive(Default)]
@@ -24,7 +25,7 @@ impl<const BUFFERS: usize, const BYTES: usize> BufferPool<BUFFERS, BYTES> {
     #[inline]
     pub(crate) fn put(&self, buffer: Vec<u8>) {
         if buffer.capacity() <= BYTES {
-            // A full pool drops it.
+            // If the pool is full, the buffer is dropped.
             let _ = self.0.get_or_init(|| ArrayQueue::new(BUFFERS)).push(buffer);
         }
     }

@@ -30,7 +30,7 @@ pub(crate) struct ReadBuffer {
 
 type SpareBuffers = BufferPool<MAX_SPARE, MAX_READ>;
 
-/// The memory of a frame, which its drop returns to the read buffer.
+/// A frame's memory, which returns to the read buffer's pool when dropped.
 struct LentBuffer {
     bytes: Vec<u8>,
     spare: Weak<SpareBuffers>,
@@ -99,8 +99,8 @@ impl ReadBuffer {
         frame
     }
 
-    /// Takes the memory together with the frame that fills it. The buffer continues with a copy of the bytes after
-    /// the frame, and with room for the next read, which would move them again otherwise.
+    /// Hands the buffer's allocation to the frame that fills it. Any bytes after the frame are copied to a
+    /// new buffer, sized for the next read so that they need not be moved again.
     fn take_buffer(&mut self, end: usize) -> Bytes {
         let rest = &self.bytes[end..];
         let spare = (self.bytes.capacity() == MAX_READ).then(|| &*self.spare.get_or_insert_default());

@@ -1,7 +1,8 @@
-//! Requests and connections as metrics of the `metrics` facade. docs/observability.md lists them.
+//! Request and connection metrics, reported through the `metrics` facade. docs/observability.md lists them.
 //!
-//! What every request changes has a handle, which the transport registers when it is built. The rest is looked up when it happens. Nothing
-//! here runs under a lock, since the recorder is foreign code.
+//! Metrics that every request updates are registered when the transport is built, and their handles are
+//! cached. The others are looked up on use. Nothing here runs under a lock, because the recorder is user
+//! code.
 
 use std::{array, sync::Arc, time::Duration};
 
@@ -26,7 +27,7 @@ pub(crate) struct Metrics(Arc<Handles>);
 
 #[derive(Debug)]
 struct Handles {
-    /// By [`Class`].
+    /// Indexed by [`Class`].
     requests: [RequestHandles; 3],
     withdrawn: Counter,
     lateness: Histogram,
@@ -37,7 +38,7 @@ struct Handles {
     channels: Gauge,
 }
 
-/// What the requests of one class change.
+/// The metric handles for one request class.
 #[derive(Debug)]
 struct RequestHandles {
     succeeded: Counter,
@@ -45,18 +46,19 @@ struct RequestHandles {
     dropped: Counter,
     /// The same for all classes.
     collateral: Counter,
-    /// By [`Stage`].
+    /// Indexed by [`Stage`].
     stages: [Histogram; Stage::ALL.len()],
 }
 
-/// A request that has entered the transport. If it is dropped before its [`end`](Self::end), the caller has dropped the request.
+/// Tracks one request for the metrics. Dropping it without calling [`end`](Self::end) means that the caller
+/// cancelled the request.
 #[derive(Debug, Default)]
 pub(crate) struct MeasuredRequest<'a>(Option<Measured<'a>>);
 
 #[derive(Debug)]
 struct Measured<'a> {
     handles: &'a RequestHandles,
-    /// The clock with which it entered, if that has the stages of an earlier attempt.
+    /// The request's initial clock, if it contains stage times from an earlier attempt.
     before: Option<Box<StageClock>>,
 }
 
@@ -85,7 +87,7 @@ impl Metrics {
         MeasuredRequest(Some(Measured { handles, before: before.copied().map(Box::new) }))
     }
 
-    /// A queued frame was taken back before a byte of it had left.
+    /// Counts a frame that was withdrawn before any of it was written.
     pub(crate) fn withdrawn(&self) {
         self.0.withdrawn.increment(1);
     }
@@ -123,19 +125,19 @@ impl Metrics {
         counter!(DIALS, "outcome" => outcome).increment(1);
     }
 
-    /// A connection accepts requests from now on.
+    /// Records that a connection has started accepting requests.
     pub(crate) fn opened(&self) {
         self.0.accepting.increment(1);
     }
 
-    /// A connection accepts no more requests, and finishes those it has.
+    /// Records that a connection has stopped accepting requests and is draining.
     pub(crate) fn retired(&self, reason: RetireReason) {
         counter!(RETIRED, "reason" => retire_reason(reason)).increment(1);
         self.0.accepting.decrement(1);
         self.0.draining.increment(1);
     }
 
-    /// A connection that was in `phase` ends.
+    /// Records that a connection closed while in `phase`.
     pub(crate) fn disconnected(&self, phase: Phase, cause: &CloseCause) {
         match phase {
             Phase::Accepting => {
@@ -159,7 +161,7 @@ impl RequestHandles {
             dropped: requests("dropped"),
             collateral: counter!(COLLATERAL),
             stages: array::from_fn(|stage| match Stage::ALL[stage] {
-                // Before the request enters the transport.
+                // Routing happens before the request enters the transport.
                 Stage::Route => Histogram::noop(),
                 stage => histogram!(STAGES, "class" => class, "stage" => stage.as_str()),
             }),
@@ -195,7 +197,7 @@ impl RequestHandles {
 }
 
 impl MeasuredRequest<'_> {
-    /// The request has ended with its clock, or with an error.
+    /// Records the request's result.
     pub(crate) fn end(&mut self, result: Result<&StageClock, &TransportError>) {
         let Some(Measured { handles, before }) = self.0.take() else { return };
         let clock = match result {
@@ -220,7 +222,8 @@ impl Drop for MeasuredRequest<'_> {
     }
 }
 
-/// Whether a request that ended with its connection was ended by other requests, and neither by the peer, the socket or its owner.
+/// Whether a request that lost its connection failed because of other requests, rather than because of the
+/// peer, the socket or a close by the owner.
 const fn is_collateral(cause: &CloseCause) -> bool {
     matches!(cause, CloseCause::Retired(RetireReason::Silence | RetireReason::Timeout) | CloseCause::Panicked)
 }

@@ -1,4 +1,4 @@
-//! What `metrics.rs` has, without the feature `metrics`: nothing is recorded, and nothing is compiled.
+//! No-op replacements for `metrics.rs`, used when the `metrics` feature is disabled.
 
 use std::{marker::PhantomData, time::Duration};
 

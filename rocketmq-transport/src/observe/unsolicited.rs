@@ -1,11 +1,12 @@
-//! The log lines of unsolicited responses.
+//! Rate-limited logging of unsolicited responses.
 
 use tokio::time::Instant;
 
 use super::throttle::{LogDecision, LogThrottle, Suppressed};
 use crate::{core::generation::PendingRequestOwner, io::peer::Peer};
 
-/// Logs unsolicited responses, a few lines a second for those whose opaque was ever used and for those whose was not.
+/// Logs unsolicited responses. Responses with a previously used opaque and those with a never-used opaque are
+/// rate-limited separately.
 #[derive(Debug)]
 pub(crate) struct UnsolicitedLog {
     peer: Peer,
@@ -36,7 +37,7 @@ impl UnsolicitedLog {
         }
     }
 
-    /// Logs the suppressed responses that are due at `now`. Returns when the next are.
+    /// Logs the suppressed responses that are due at `now`. Returns when the next report is due.
     pub(crate) fn report(&self, now: Instant) -> Option<Instant> {
         let (suppressed, next) = self.throttle.take_due(now);
         suppressed.iter().for_each(|suppressed| write(&self.peer, suppressed));

@@ -10,8 +10,8 @@ use std::sync::{
 
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
-/// Set once, when a transport is closed. It refuses new requests, which check it without a lock, and ends those that wait for
-/// admission, a connection or a signature.
+/// Set once, when the transport is closed. New requests check it without locking and are refused. Requests
+/// that are waiting for admission, a connection or a signature fail.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CloseSignal {
     is_closed: Arc<AtomicBool>,
@@ -20,7 +20,7 @@ pub(crate) struct CloseSignal {
 
 impl CloseSignal {
     pub(crate) fn close(&self) {
-        // Set before the waits end, so that a request that continues because of that finds it set.
+        // Set the flag before waking the waiters, so that they see it.
         self.is_closed.store(true, Release);
         self.waits.cancel();
     }

@@ -1,4 +1,4 @@
-//! The one measure of how long a runtime has stood still, because code has blocked it or its process was not scheduled.
+//! Measures how long a runtime has been stalled, because code blocked it or its process was not scheduled.
 
 use std::{
     collections::VecDeque,
@@ -15,8 +15,8 @@ use tokio::{
 
 use crate::core::sync::Mutex;
 
-/// Measures the stalls of a task while requests depend on it. A stall is the time by which the task checks in late, and any thread can
-/// see one that has not ended.
+/// Measures a task's stalls while requests depend on it. A stall is the time by which the task checks in
+/// late. Any thread can observe a stall that is still in progress.
 ///
 /// A task that [runs](Self::run) the meter checks in every [`INTERVAL`], so a stall appears up to that much shorter than it was. Without
 /// requests, no timer is set.
@@ -32,12 +32,12 @@ pub(crate) struct StallMeter {
 struct Checks {
     /// When the task should check in next.
     due: Option<Instant>,
-    /// The latest [`MAX_STALLS`] that have ended, the oldest first.
+    /// The last [`MAX_STALLS`] completed stalls, oldest first.
     stalls: VecDeque<Range<Instant>>,
 }
 
 impl StallMeter {
-    /// A request depends on the task from `now` on.
+    /// Starts watching, because a request depends on the task from `now` on.
     #[inline]
     pub(crate) fn watch(&self, now: Instant) {
         if !self.is_watching.load(Relaxed) {
@@ -51,7 +51,8 @@ impl StallMeter {
         self.began.notify_one();
     }
 
-    /// Checks in after each call of [`watch`](Self::watch), for as long as it `is_needed`. Call [`rest`](Self::rest) after a drop.
+    /// After each call to [`watch`](Self::watch), checks in periodically while `is_needed` returns `true`.
+    /// Call [`rest`](Self::rest) after dropping this future.
     pub(crate) async fn run(&self, is_needed: impl Fn() -> bool) -> Infallible {
         loop {
             self.began.notified().await;
@@ -59,7 +60,8 @@ impl StallMeter {
             self.check_in(now, Some(now + INTERVAL));
             sleep_until(now + INTERVAL).await;
             let now = Instant::now();
-            // In this order, a new request is either found below or begins the watch itself.
+            // Stop watching before calling `is_needed`, so that a concurrent new request is either seen below
+            // or restarts the watch itself.
             self.rest(now);
             if is_needed() {
                 self.watch(now);
@@ -67,7 +69,7 @@ impl StallMeter {
         }
     }
 
-    /// Expects nothing of the task until the next request.
+    /// Stops watching until the next request.
     pub(crate) fn rest(&self, now: Instant) {
         self.check_in(now, None);
     }
@@ -89,7 +91,7 @@ impl StallMeter {
         self.is_watching.store(next.is_some(), Relaxed);
     }
 
-    /// How much of `period` the task has stood still. `None` if that is less than [`MIN_STALL`].
+    /// How long the task was stalled during `period`. `None` if that is less than [`MIN_STALL`].
     pub(crate) fn stalled_during(&self, period: &Range<Instant>) -> Option<Duration> {
         let checks = self.checks.lock();
         let stalls = checks.stalls.iter().cloned().chain(checks.stall_until(period.end));

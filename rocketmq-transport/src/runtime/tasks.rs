@@ -1,4 +1,4 @@
-//! The runtime in which the tasks of a transport run, and their number.
+//! Spawns and tracks a transport's tasks, and chooses their runtime.
 
 use std::{future::Future, ops::Range, sync::Arc, time::Duration};
 
@@ -13,8 +13,8 @@ use crate::core::sync::Mutex;
 
 /// Starts the tasks of a transport, all in the same runtime. Cheap to clone.
 ///
-/// This is the given runtime, or otherwise that of the first use. If it has shut down, or is stalled because no thread drives it,
-/// the next use replaces it by the runtime of the caller.
+/// That runtime is the configured one, or else the first caller's. If it shuts down, or stalls because no
+/// thread drives it, the next caller's runtime replaces it.
 #[derive(Clone, Debug)]
 pub(crate) struct Tasks {
     runtime: Arc<Mutex<Option<Arc<TaskRuntime>>>>,
@@ -36,7 +36,7 @@ impl Tasks {
         Self { runtime: Arc::new(Mutex::new(runtime)), running: TaskTracker::new() }
     }
 
-    /// Starts `task`. Returns it if there is neither a live runtime for tasks nor one of the caller.
+    /// Spawns `task`, or returns it if neither the transport nor the caller has a live runtime.
     ///
     /// Do not call this while holding a lock: a runtime that shuts down drops the task immediately.
     pub(crate) fn spawn<F>(&self, mut task: F) -> Result<(), F>
@@ -60,8 +60,9 @@ impl Tasks {
         }
     }
 
-    /// Replaces a runtime that has shut down or is stalled. To detect a stall, it starts an empty task there, and a later call checks
-    /// whether that was polled. For callers in another runtime that wait for a task.
+    /// Replaces a runtime that has shut down or is stalled. To detect a stall, it starts an empty task there,
+    /// and a later call checks whether that was polled. Callers in another runtime use this while waiting for
+    /// a task.
     pub(crate) fn probe(&self) {
         let caller = Handle::try_current().ok();
         if let Some(runtime) = self.runtime_or(caller.as_ref())
@@ -81,7 +82,7 @@ impl Tasks {
         self.runtime_or(Handle::try_current().ok().as_ref()).map(|runtime| runtime.handle.id())
     }
 
-    /// How much of `period` started tasks have waited for the present runtime.
+    /// How long spawned tasks waited for their first poll on the current runtime during `period`.
     pub(crate) fn stalled_during(&self, period: &Range<Instant>) -> Option<Duration> {
         self.runtime_or(None)?.first_polls.stalled_during(period)
     }
@@ -97,7 +98,7 @@ impl Tasks {
         self.running.wait().await;
     }
 
-    /// The runtime for tasks, which becomes that of the caller if there is none.
+    /// Returns the runtime for tasks, adopting the caller's if there is none.
     fn runtime_or(&self, caller: Option<&Handle>) -> Option<Arc<TaskRuntime>> {
         let mut runtime = self.runtime.lock();
         if runtime.is_none() {
@@ -106,7 +107,7 @@ impl Tasks {
         runtime.clone()
     }
 
-    /// Replaces `runtime` by that of the caller. Returns false if the caller has no other.
+    /// Replaces `runtime` with the caller's. Returns `false` if the caller is not in a different runtime.
     fn replace(&self, runtime: &Arc<TaskRuntime>, caller: Option<&Handle>) -> bool {
         let Some(caller) = caller.filter(|caller| !runtime.is(caller)) else { return false };
         let next = Arc::new(TaskRuntime::new(caller.clone()));
@@ -150,7 +151,7 @@ impl TaskRuntime {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Whether a task has waited for its first poll for longer than in any runtime that is driven.
+    /// Whether a task has waited so long for its first poll that the runtime counts as stalled.
     fn is_stalled(&self, now: Instant) -> bool {
         self.first_polls.due().is_some_and(|since| now.saturating_duration_since(since) >= MAX_POLL_DELAY)
     }

@@ -25,14 +25,15 @@ pub(crate) type Incoming = io::Result<(Stream, SocketAddr)>;
 pub(super) fn incoming(listener: TcpListener) -> impl FnMut(&mut Context<'_>) -> Poll<Incoming> + Send {
     move |context| {
         listener.poll_accept(context).map_ok(|(stream, remote)| {
-            // If this fails, so does the first read, whose error is handled.
+            // Ignore the error: if this fails, so does the first read, whose error is handled.
             let _ = stream.set_nodelay(true);
             (stream.into(), remote)
         })
     }
 }
 
-/// Serves `incoming` connections until `stop`, and then waits for the open ones to end. No error of the socket ends it.
+/// Serves `incoming` connections until `stop`, then waits for the open ones to close. Accept errors never
+/// terminate the loop.
 pub(super) async fn accept(
     mut incoming: impl FnMut(&mut Context<'_>) -> Poll<Incoming> + Send,
     shared: ServerShared<impl Responder>,
@@ -65,7 +66,7 @@ pub(super) async fn accept(
     }
 }
 
-/// Panics of the handler are caught before, so this one is a bug of the server.
+/// Handler panics are caught earlier, so a panic here is a bug in the server.
 fn log_panic(result: Result<CloseCause, JoinError>) {
     if result.is_err_and(|error| error.is_panic()) {
         tracing::error!("the task of a connection panicked");
@@ -78,7 +79,8 @@ fn is_connection_error(error: &io::Error) -> bool {
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
-/// The pause after the first error of the socket, which is mostly a lack of file descriptors. It doubles with each error.
+/// The initial backoff after an accept error, which usually means that file descriptors have run out. It
+/// doubles with each error.
 const MIN_ACCEPT_PAUSE: Duration = Duration::from_millis(10);
-/// The longest such pause.
+/// The maximum backoff after accept errors.
 const MAX_ACCEPT_PAUSE: Duration = Duration::from_secs(1);

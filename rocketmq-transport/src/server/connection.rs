@@ -1,4 +1,4 @@
-//! The connection of one client.
+//! The server's side of one client connection.
 
 use std::{
     collections::HashMap,
@@ -50,7 +50,7 @@ pub(crate) async fn serve_stream(
     ServerConnection::new(shared, remote).run(stream, CancellationToken::new()).await
 }
 
-/// The connection of one client.
+/// The server's side of one client connection.
 ///
 /// A single task reads requests, starts their tasks and writes the responses. It does not read while too many requests are in
 /// flight or too many bytes wait for the socket, which applies backpressure to the client.
@@ -139,7 +139,8 @@ impl<R: Responder> ServerConnection<R> {
             let deadline = match &self.drain {
                 Some(drain) => drain.deadline,
                 None if !is_idle => RequestDeadline::never(),
-                // Each pass follows an event. Only the end of the first part of the idle time does not end that time.
+                // The idle timeout runs in two parts: `QUIET`, after which memory is released, and then the
+                // rest. Any other event restarts it.
                 None if was_quiet => RequestDeadline::from(now, max_idle.saturating_sub(QUIET)),
                 None => RequestDeadline::from(now, max_idle.min(QUIET)),
             };
@@ -171,7 +172,8 @@ impl<R: Responder> ServerConnection<R> {
         }
     }
 
-    /// Starts the complete requests in the read buffer, as the limits allow. Returns whether there is room for more.
+    /// Starts the complete requests in the read buffer, as the limits allow. Returns whether there is
+    /// capacity for more.
     fn start_requests(&mut self) -> Result<bool, FrameError> {
         let config = self.open.shared.config;
         while self.requests.len() < config.max_in_flight.get() && !self.output.is_full() {
@@ -216,7 +218,7 @@ impl<R: Responder> ServerConnection<R> {
             }
             Err(panicked) => {
                 let due = self.due.remove(&panicked.id());
-                // The panic message may contain a message of a user, so only the panic hook has it.
+                // The panic message may contain user data, so leave it to the panic hook.
                 let opaque = due.as_ref().map(|due| due.opaque.0);
                 tracing::error!(remote = %self.open.remote, opaque, "a handler panicked");
                 if let Some(due) = due {
@@ -269,7 +271,7 @@ impl<R: Responder> ServerConnection<R> {
     }
 }
 
-/// Counts a connection as open. Its drop calls [`Responder::disconnected`], however the connection ends.
+/// Counts a connection as open. Dropping it calls [`Responder::disconnected`], however the connection ends.
 struct OpenConnection<R: Responder> {
     shared: ServerShared<R>,
     remote: SocketAddr,
@@ -281,7 +283,7 @@ impl<R: Responder> OpenConnection<R> {
         Self { shared, remote }
     }
 
-    /// Calls the handler about the start or end of the connection. A panic is logged.
+    /// Notifies the handler that the connection opened or closed. A panic is logged.
     fn call_handler(&self, call: impl FnOnce(&R, SocketAddr)) {
         let remote = self.remote;
         if catch(UserCode::Handler, || call(&self.shared.responder, remote)).is_err() {

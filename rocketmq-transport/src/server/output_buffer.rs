@@ -102,5 +102,5 @@ pub(super) fn failure(remark: String) -> Response {
     }
 }
 
-/// From this many bytes on, the connection encodes no more responses and reads no more requests.
+/// Once this many bytes are buffered, the connection stops encoding responses and reading requests.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;

@@ -39,7 +39,7 @@ pub(crate) struct Responses {
     pub(crate) raw: Bytes,
     pub(crate) response: Option<Response>,
     pub(crate) copies: usize,
-    /// The opaque of the response. `None` for that of the request.
+    /// The opaque to respond with, or `None` to use the request's.
     pub(crate) opaque: Option<Opaque>,
 }
 

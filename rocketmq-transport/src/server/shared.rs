@@ -27,7 +27,7 @@ impl<R> Clone for ServerShared<R> {
     }
 }
 
-/// Counters without other memory that depends on them, hence `Relaxed` everywhere.
+/// These counters synchronise no other memory, hence `Relaxed` everywhere.
 #[derive(Debug, Default)]
 pub(super) struct ServerCounters {
     /// Open connections.

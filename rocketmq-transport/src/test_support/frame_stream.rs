@@ -44,7 +44,7 @@ impl<S: AsyncRead + Unpin> FrameStream<S> {
         self.buffer.len()
     }
 
-    /// Removes `bytes` bytes from the front of the buffer, which has them.
+    /// Removes `bytes` bytes from the front of the buffer, which must contain at least that many.
     pub(super) fn take(&mut self, bytes: usize) -> Bytes {
         self.buffer.split_to(bytes).freeze()
     }
@@ -59,7 +59,7 @@ impl<S: AsyncRead + Unpin> FrameStream<S> {
         let mut limited = (&mut self.io).take(limit as u64);
         let read = with_time_limit("bytes of the transport", limited.read_buf(&mut self.buffer)).await;
         let read = match read {
-            // The end of a TLS stream without its closing message.
+            // A TLS stream ended without `close_notify`.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
             read => read.expect("the peer's end of the stream reads"),
         };

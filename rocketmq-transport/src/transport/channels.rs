@@ -1,4 +1,5 @@
-//! From peer to channel. A channel is created by the first request to its peer and evicted after a long time without use.
+//! Maps each peer to its channel, the long-lived link that owns the peer's connections. A channel is created
+//! by the first request to its peer and evicted after a long time without use.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -36,7 +37,7 @@ pub(crate) struct Channels {
 #[derive(Debug, Default)]
 struct All {
     channels: ChannelMap,
-    /// The number of changes and of requests that did not find their channel in the copy, since the copy was made.
+    /// The number of map changes and lookup misses since the copy was made.
     misses: usize,
     /// The counters of evicted channels.
     evicted: Counters,
@@ -47,7 +48,7 @@ impl Channels {
         Self { deps, budget, copy: ArcSwap::default(), all: Mutex::default() }
     }
 
-    /// The channels that are found without a lock.
+    /// The lock-free copy of the channel map.
     #[inline]
     pub(crate) fn known(&self) -> Guard<Arc<ChannelMap>> {
         self.copy.load()
@@ -59,7 +60,7 @@ impl Channels {
         let new = || Arc::new(Channel::new(peer.clone(), self.deps.clone(), self.budget.peer()));
         let channel = known.unwrap_or_else(new);
         let mut all = self.all.lock();
-        // Another request may have been faster.
+        // Another request may have inserted a channel in the meantime.
         let entry = all.channels.entry(peer.clone()).or_insert_with(|| Arc::clone(&channel));
         let entry = Arc::clone(entry);
         let replaced = self.count_miss(&mut all);
@@ -88,7 +89,8 @@ impl Channels {
         Usage { client: self.budget.used(), peers, forgotten }
     }
 
-    /// Starts the keeper of `channel` if it has none. It has lost it with its runtime then, and so have all others.
+    /// Restarts the maintenance task (the keeper) if `channel` lacks one. A keeper is lost along with its
+    /// runtime, which all keepers share, so this restarts them for every channel.
     pub(crate) fn ensure_keeper(self: &Arc<Self>, channel: &Arc<Channel>) {
         if !channel.has_keeper() {
             self.list().iter().for_each(|channel| self.start_keeper(channel));
@@ -136,18 +138,18 @@ impl Channels {
         self.of_channel(peer, |channel| channel.generation(Instant::now()))
     }
 
-    /// The highest version that `peer` has named on the current connection.
+    /// The highest version that `peer` has reported on the current connection.
     pub(crate) fn peer_version(&self, peer: &Peer) -> Option<i32> {
         self.of_channel(peer, |channel| channel.peer_version(Instant::now()))
     }
 
-    /// What `read` returns for the channel of `peer`, also if the copy lacks it.
+    /// Calls `read` with the channel for `peer`, falling back to the locked map if the copy lacks it.
     fn of_channel<T>(&self, peer: &Peer, read: impl Fn(&Channel) -> Option<T>) -> Option<T> {
         let known = self.known().get(peer).and_then(|channel| read(channel));
         known.or_else(|| read(&*self.existing(peer)?))
     }
 
-    /// The channel of `peer`, also if the copy lacks it.
+    /// Returns the channel for `peer`, falling back to the locked map if the copy lacks it.
     pub(crate) fn existing(&self, peer: &Peer) -> Option<Arc<Channel>> {
         self.all.lock().channels.get(peer).cloned()
     }
@@ -155,7 +157,7 @@ impl Channels {
     fn start_keeper(self: &Arc<Self>, channel: &Arc<Channel>) {
         if let Some(keeper) = Keeper::new(channel) {
             let (channels, channel) = (Arc::downgrade(self), Arc::downgrade(channel));
-            // If no runtime takes it, the next request starts another.
+            // If no runtime can run the keeper, the next request starts another.
             drop(self.deps.tasks.spawn(async move {
                 if keeper.run().await == KeeperEnd::Evicted
                     && let (Some(channels), Some(channel)) = (channels.upgrade(), channel.upgrade())
@@ -180,8 +182,8 @@ impl Channels {
         drop((removed, replaced));
     }
 
-    /// Renews the copy once enough misses pay for it, so that the cost per peer does not grow with their number. Returns the old copy, to
-    /// be dropped without the lock.
+    /// Refreshes the copy once enough misses have accumulated to amortise the cost, which keeps the cost per
+    /// peer constant. Returns the old copy, to be dropped after unlocking.
     fn count_miss(&self, all: &mut All) -> Option<Arc<ChannelMap>> {
         all.misses += 1;
         if all.misses * COPIED_PER_MISS < all.channels.len() {

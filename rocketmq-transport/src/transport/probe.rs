@@ -1,4 +1,4 @@
-//! Requests that only learn about a connection: whether it leads to a server, and to which version.
+//! Probes, which check whether a connection reaches a server and which version that server runs.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,8 +21,8 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Sends `probe` if the connection to `peer` [needs a check](crate::Transport::needs_check). Without a response by `deadline` the connection
-/// is retired. Callers at the same time share one probe. Cancel safe.
+/// Sends `probe` if the connection to `peer` [needs a check](crate::Transport::needs_check). Without a
+/// response by `deadline` the connection is retired. Concurrent callers share one probe. Cancel safe.
 pub(crate) async fn check_connection(
     channels: &Arc<Channels>,
     peer: &Peer,

@@ -1,4 +1,4 @@
-//! Requests that a server refuses because it is going away.
+//! Resends requests that a server refuses because it is shutting down.
 
 use std::{mem, sync::Arc};
 
@@ -14,8 +14,8 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Makes a call, and makes it once more on a new connection if the server is going away. Such a server has not carried out the request.
-/// Cancel safe as a call.
+/// Makes a call, and resends it once on a new connection if the server is going away. Such a server has not
+/// carried out the request. Cancellation behaves as for a plain call.
 pub(crate) async fn call_with_resend(
     channels: &Arc<Channels>,
     peer: &Peer,

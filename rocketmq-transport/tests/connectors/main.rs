@@ -1,4 +1,4 @@
-//! The ways to reach a peer, at real sockets.
+//! The TCP, TLS and SOCKS5 connectors, over real sockets.
 
 mod loopback;
 mod socks5;

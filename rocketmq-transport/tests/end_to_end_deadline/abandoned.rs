@@ -1,4 +1,4 @@
-//! A request whose caller leaves while its frame is offered to the socket.
+//! A request that is abandoned while its frame is offered to the socket.
 
 use std::{
     fmt,

@@ -1,4 +1,4 @@
-//! The deadline is one instant, from the entry of a request to its end.
+//! A single deadline covers all stages of a request.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The drop of a future in each stage. It has the same effect as a deadline in that stage.
+//! Dropping a request's future in each stage has the same effect as a timeout in that stage.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The end of an idle channel, and requests that race with it.
+//! The eviction of an idle channel, and requests that race with it.
 
 use std::{io, time::Duration};
 

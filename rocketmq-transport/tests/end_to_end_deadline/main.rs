@@ -1,4 +1,4 @@
-//! One request under one deadline: the stage in which it ends, what may be assumed of the peer, and that other requests are
+//! One request under one deadline: the stage in which it fails, whether the peer may have acted, and that other requests are
 //! not affected. The peer counts what it receives.
 //!
 //! Time is paused and pipes are in memory, except in the tests with sockets.

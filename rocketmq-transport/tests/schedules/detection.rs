@@ -1,4 +1,4 @@
-//! Checks the checks: a valid outcome is changed so that it violates each invariant, and the violation must be found.
+//! Tests the invariant checker: a valid outcome is changed so that it violates each invariant, and the violation must be found.
 
 use std::time::Duration;
 

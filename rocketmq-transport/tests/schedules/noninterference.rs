@@ -1,4 +1,4 @@
-//! Runs the same schedule with and without a fault in one request. The other requests must end alike.
+//! Runs the same schedule with and without a fault in one request. The other requests must have the same outcomes.
 
 use crate::{
     plan::{RequestPlan, ResponsePlan, Schedule, SigningPlan},

@@ -1,10 +1,10 @@
-//! Binary headers, against a parser without fast paths.
+//! Differential fuzzing of the binary header parser against a parser without fast paths.
 
 use bytes::Buf;
 
 use crate::{golden, header::PlainHeader};
 
-/// Both parsers accept the same headers, and read the same from them.
+/// Both parsers accept the same headers, and read the same values from them.
 pub fn check(input: &[u8]) {
     assert_eq!(PlainHeader::decode(BINARY, input).ok(), reference(input));
 }

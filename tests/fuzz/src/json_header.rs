@@ -1,4 +1,4 @@
-//! JSON headers, against `serde_json`.
+//! Differential fuzzing of the JSON header parser against `serde_json`.
 
 use crate::{
     golden,
@@ -6,7 +6,7 @@ use crate::{
     reference_json::{MAX_DEPTH, Node},
 };
 
-/// Both parsers accept the same headers, and read the same from them. Ours may refuse deep nesting.
+/// Both parsers accept the same headers, and read the same values from them. Ours may refuse deep nesting.
 pub fn check(input: &[u8]) {
     let (ours, node) = (PlainHeader::decode(JSON, input).ok(), Node::parse(input));
     if ours.is_some() || node.as_ref().is_none_or(|node| node.depth() <= MAX_DEPTH) {

@@ -68,8 +68,8 @@ impl FieldSink for BinaryFieldWriter<'_, '_> {
     }
 }
 
-/// A length as four bytes. If it does not fit, the header is over its own limit of 24 bits, and is refused once it is
-/// complete.
+/// Encodes a length in four bytes. If the length overflows, the header also exceeds its 24-bit limit and is
+/// rejected after encoding.
 fn length(len: usize) -> [u8; 4] {
     (len as u32).to_be_bytes()
 }

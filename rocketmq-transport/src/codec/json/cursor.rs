@@ -9,8 +9,8 @@ use crate::codec::{error::JsonError, word::is_ascii};
 /// are closed and contain neither control characters nor unknown escapes.
 ///
 /// Functions that run for each member of a header are `#[inline(always)]`. Rare cases run on a copy, through
-/// [`on_copy`](Self::on_copy). This keeps the cursor in registers: a call for each token, with its result written to
-/// memory, took longer than the token.
+/// [`on_copy`](Self::on_copy). This keeps the cursor in registers: a call for each token, with its result
+/// written to memory, cost more than parsing the token.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a> {
     pub(super) bytes: &'a [u8],

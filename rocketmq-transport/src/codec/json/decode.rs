@@ -9,7 +9,7 @@ use crate::codec::{
 
 /// Decodes a header in one pass and validates it to its end.
 ///
-/// Unknown members are skipped. The last of duplicate members counts. Null means missing.
+/// Unknown members are skipped. If a member is duplicated, the last value wins. Null means missing.
 pub(in crate::codec) fn decode_header(header: &[u8]) -> Result<ParsedHeader, FrameError> {
     let mut cursor = Cursor::new(header)?;
     let mut parsed = ParsedHeader::default();
@@ -113,7 +113,7 @@ fn read_int(cursor: &mut Cursor<'_>) -> Result<Option<i32>, JsonError> {
     }
 }
 
-/// Opaques begin below zero.
+/// Reads a negative integer. These are common, because opaques start below zero.
 #[inline(never)]
 fn read_negative_int(cursor: &mut Cursor<'_>) -> Result<Option<i32>, JsonError> {
     let mut digits = *cursor;

@@ -87,7 +87,7 @@ impl JsonFieldWriter<'_, '_> {
     }
 }
 
-/// Each method ends with a call, so that no registers have to be saved.
+/// Each method ends with a tail call, so that no registers have to be saved.
 impl FieldSink for JsonFieldWriter<'_, '_> {
     fn text(&mut self, name: &str, value: &str) {
         if self.put_letter_name(name) { write_escaped(self.out, value) } else { self.text_slow(name, value) }

@@ -14,8 +14,8 @@ impl<'a> Cursor<'a> {
     pub(super) fn plain_int(&mut self) -> Option<i32> {
         let start = self.next_position();
         let word = Word::first_of(&self.bytes[start..]).bits;
-        // Each digit becomes its value. The high bit of every other byte is set. Carries go up, so the lowest high
-        // bit is exact.
+        // Each digit becomes its value. The high bit of every other byte is set. Carries propagate only
+        // upwards, so the lowest high bit is exact.
         let values = word ^ (ONES * u64::from(b'0'));
         let others = (values.wrapping_add(ONES * (0x80 - 10)) | values) & HIGHEST;
         let len = others.trailing_zeros() as usize / 8;
@@ -79,7 +79,7 @@ impl<'a> Cursor<'a> {
 
 /// The length of the text before the first quote, backslash or control character.
 ///
-/// It tests eight bytes at a time. Borrows go up, so the lowest high bit is exact.
+/// It tests eight bytes at a time. Borrows propagate only upwards, so the lowest high bit is exact.
 #[inline(always)]
 pub(super) fn plain_len(bytes: &[u8]) -> usize {
     let mut rest = bytes;

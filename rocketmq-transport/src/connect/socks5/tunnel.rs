@@ -1,4 +1,4 @@
-//! The exchange with a proxy, after which the connection leads to the peer.
+//! The SOCKS5 handshake, which turns a proxy connection into a tunnel to the peer.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ pub(super) async fn open_tunnel(
     proxy: &Socks5Proxy,
     peer: &Peer,
 ) -> Result<Stream, Socks5Error> {
-    // The stream remains what it was, so that a tunnel over TCP costs no more than TCP.
+    // Keep the stream's variant, so that a tunnel over TCP costs no more than plain TCP.
     let io = match stream.io {
         Io::Tcp(io) => connect(io, proxy, peer).await.map(Io::Tcp),
         Io::Other(io) => connect(io, proxy, peer).await.map(Io::Other),

@@ -1,4 +1,4 @@
-//! The certificate of this client.
+//! The client certificate for mutual TLS.
 
 use std::sync::Arc;
 

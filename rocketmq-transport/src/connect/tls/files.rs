@@ -1,4 +1,4 @@
-//! Certificates and keys from files that may change.
+//! Loads certificates and keys from files, and reloads them when the files change.
 
 use std::{
     fs,
@@ -35,7 +35,7 @@ use crate::{config::text, core::sync::Mutex, error::tls::FileStamps};
 pub(super) struct TlsFiles {
     config: TlsConfig,
     loaded: Mutex<Loaded>,
-    /// Held while the files are read, so that an earlier content never replaces a later one.
+    /// Held while the files are read, so that stale contents never replace newer ones.
     reading: Arc<AsyncMutex<()>>,
 }
 
@@ -46,7 +46,7 @@ struct Loaded {
     current: CurrentTls,
 }
 
-/// The settings of the latest valid files, and the state in which the files were last read.
+/// The TLS settings from the last valid files, and the files' metadata when they were last read.
 #[derive(Clone, Debug)]
 pub(super) struct CurrentTls {
     pub(super) tls: Arc<LoadedTls>,
@@ -81,7 +81,7 @@ impl TlsFiles {
                 });
                 read.await
             };
-            // It fails only if the runtime ends.
+            // The refresh task itself fails only if the runtime shuts down.
             if timeout(MAX_READ, refresh).await.is_err() {
                 tracing::warn!(
                     "TLS certificates cannot be read within a second, the previous ones remain in use"
@@ -180,7 +180,7 @@ impl Contents {
             }
             _ => {
                 let found = rustls_native_certs::load_native_certs();
-                // Stores of operating systems can have old certificates that are not valid any more.
+                // System trust stores can contain old certificates that no longer parse.
                 roots.add_parsable_certificates(found.certs);
                 if roots.is_empty() {
                     let reason = found.errors.first().map(ToString::to_string).unwrap_or_default();
@@ -263,7 +263,7 @@ fn certified_key(
     })
 }
 
-/// The cryptography that the application has chosen for all of its TLS connections, else that of ring.
+/// The application's process-wide crypto provider, or ring if it has not installed one.
 fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "ring has no post-quantum algorithms, which brokers do not have either")]
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))

@@ -1,4 +1,4 @@
-//! The handshake of a connection.
+//! The TLS handshake.
 
 use std::{
     future::poll_fn,
@@ -51,22 +51,24 @@ where
     let connector = TlsConnector::from(tls.config.clone());
     let began = Instant::now();
     let mut stream = connector.connect(name, io).await?;
-    // The result of the check takes a round trip, as the handshake has. It may never come, so the wait ends before the dial would fail.
+    // The server's verdict takes about a round trip, estimated from the handshake's duration. It may never
+    // arrive, so stop waiting before the dial would time out.
     let limit = (began.elapsed() + MAX_CHECK).min(deadline.remaining(Instant::now()) / 2);
     let (_, connection) = stream.get_ref();
-    // With TLS 1.3 the server checks the certificate of the client after the handshake has ended here.
+    // With TLS 1.3, the server checks the client certificate after the client has finished its handshake.
     if connection.protocol_version() == Some(ProtocolVersion::TLSv1_3)
         && tls.client_certificate.requests() > requests
         && let Ok(refused) = timeout(limit, poll_fn(|cx| poll_accepted(&mut stream, cx))).await
     {
         refused?;
     }
-    // Requests in this buffer cannot be withdrawn. By default it takes 64 KiB while the socket is full.
+    // Keep rustls's buffer small, because requests in it cannot be withdrawn. By default it accepts 64 KiB
+    // while the socket is full.
     stream.get_mut().1.set_buffer_limit(Some(MAX_BUFFERED));
     Ok(Stream::new(EncryptedStream(stream), WriteReport::Offered))
 }
 
-/// Waits until the server has accepted the certificate of the client, which it shows by a session ticket, or has refused it.
+/// Waits until the server rejects the client certificate, or signals acceptance by sending a session ticket.
 fn poll_accepted<IO>(stream: &mut TlsStream<IO>, cx: &mut Context<'_>) -> Poll<io::Result<()>>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
@@ -95,7 +97,8 @@ fn receive(connection: &mut ClientConnection, mut bytes: &[u8]) -> io::Result<()
     Ok(())
 }
 
-/// The server's time for the check of the client's certificate. Servers without session tickets do not report its result.
+/// The time allowed for the server to check the client certificate. Servers without session tickets never
+/// signal success.
 const MAX_CHECK: Duration = Duration::from_millis(200);
 /// How many encrypted bytes may wait for the socket: one full record.
 const MAX_BUFFERED: usize = 16 << 10;

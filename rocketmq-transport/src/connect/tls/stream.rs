@@ -11,8 +11,8 @@ use tokio_rustls::client::TlsStream;
 
 use super::error::name_late_refusal;
 
-/// An encrypted stream that may end without the closing message of TLS, as it does when a broker is killed. Frames have their length, so an end
-/// that somebody else has made cannot be mistaken for that of a frame.
+/// A TLS stream that tolerates a missing `close_notify`, as happens when a broker is killed. Frames are
+/// length-prefixed, so a truncated frame cannot be mistaken for a complete one.
 pub(super) struct EncryptedStream<IO>(pub(super) TlsStream<IO>);
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for EncryptedStream<IO> {

@@ -1,4 +1,5 @@
-//! Certificates of X.509 version 1, which the TLS guide of Apache RocketMQ makes with OpenSSL before 3.2. rustls reads them only as roots.
+//! Support for X.509 version 1 certificates, which Apache RocketMQ's TLS guide produces with OpenSSL before
+//! 3.2. rustls parses them only as roots.
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, OtherError, PeerMisbehaved,
@@ -11,7 +12,7 @@ use webpki::{EndEntityCert, Error::UnsupportedCertVersion, RawPublicKeyEntity};
 /// The public key of `certificate`, if it has version 1.
 pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     let Err(UnsupportedCertVersion) = EndEntityCert::try_from(certificate) else { return None };
-    // Only parses the certificate: it is added to no roots.
+    // This only parses the certificate; it does not trust it as a root.
     webpki::anchor_from_trusted_cert(certificate).ok().map(|anchor| webpki::spki_for_anchor(&anchor))
 }
 

@@ -1,4 +1,4 @@
-//! The shared timer and that of a caller.
+//! The connection's shared timer, and per-caller timers.
 
 use std::{future::poll_fn, time::Duration};
 

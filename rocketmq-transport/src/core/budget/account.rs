@@ -1,4 +1,4 @@
-//! Which gauges a request is charged at.
+//! The limits against which a request is charged.
 
 use super::limits::Class;
 
@@ -9,11 +9,11 @@ pub(super) struct Leaf {
     pub(super) class: Class,
 }
 
-/// The gauges that a permit is charged at.
+/// The gauges to which a permit is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Account {
-    /// That of the client alone.
+    /// Only the client's gauge.
     Client,
-    /// That of a class and, except for control, those of its peer and of the client.
+    /// A class's gauge and, except for control requests, the peer's and the client's gauges.
     Leaf(Leaf),
 }

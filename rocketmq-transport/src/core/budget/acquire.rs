@@ -11,7 +11,7 @@ use super::{
 };
 use crate::core::deadline::RequestDeadline;
 
-/// Waits in turn for a permit, until a deadline.
+/// Waits in the admission queue for a permit, until a deadline.
 ///
 /// It reads no clock and sets no timer: the caller passes in the time, and polls it at the deadline at the latest. Dropping it
 /// removes it from the queue and passes a reservation on to the next waiter.
@@ -22,7 +22,7 @@ pub(crate) struct Acquire<'a> {
     class: Class,
     cost: Cost,
     deadline: RequestDeadline,
-    /// Its entry in the queue, if it has one.
+    /// This waiter's index in the wait queue, once enqueued.
     waiter: Option<u32>,
 }
 

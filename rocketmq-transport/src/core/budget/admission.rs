@@ -1,14 +1,14 @@
-//! Who is admitted: at once, or in turn.
+//! Admission decisions: which requests are admitted immediately, and in what order waiters are served.
 //!
 //! A waiter's cost is reserved before the waiter is woken, and stays reserved until it takes its permit. Whenever the lock is free,
 //! the first waiter of each queue without a reservation waits for one of these:
 //!
-//! - its class, of which only its own queue takes;
-//! - its peer, or the other class of that peer whose turn it is;
-//! - the client, or the peers before its own in the rotation.
+//! - its class limit, which only its own queue uses;
+//! - its peer limit, or the peer's other class, whose turn it is;
+//! - the client limit, or the peers ahead of it in the round-robin rotation.
 //!
-//! Every change of one of these calls [`serve`](Ledger::serve), so that no wake-up is lost. Nobody else takes from the limit that
-//! the first waiter is waiting for, so that every waiter gets its turn.
+//! Every change to one of these calls [`serve`](Ledger::serve), so no wake-up is lost. No other request takes
+//! capacity from the limit that the first waiter needs, so no waiter starves.
 
 use std::task::{Poll, Waker};
 
@@ -22,11 +22,11 @@ use super::{
 };
 use crate::core::deadline::RequestDeadline;
 
-/// Wakers to be called or dropped when the lock is free: they are foreign code.
+/// Wakers to call or drop after unlocking, because they can run arbitrary code.
 #[derive(Debug, Default)]
 pub(super) struct Wakers {
     pub(super) woken: Vec<Waker>,
-    /// Not woken. One change discards at most one waker.
+    /// A waker to drop without waking. One change discards at most one.
     pub(super) discarded: Option<Waker>,
 }
 
@@ -138,13 +138,14 @@ impl Ledger {
         }
     }
 
-    /// Reserves for waiters whatever fits after a change at `peer`.
+    /// After a change at `peer`, reserves capacity for every waiter that now fits.
     fn serve(&mut self, peer: u32, wakers: &mut Wakers) {
         self.serve_peer(peer, wakers);
         self.serve_client(wakers);
     }
 
-    /// Serves the control requests of `peer`. Adds the peer to the rotation if it has room for the next of its other requests.
+    /// Serves the control requests of `peer`. Adds the peer to the rotation if it has capacity for its next
+    /// data request or long poll.
     fn serve_peer(&mut self, peer: u32, wakers: &mut Wakers) {
         self.expire_first(peer, wakers);
         let control = Leaf { peer, class: Class::Control };

@@ -1,8 +1,8 @@
-//! One limit and what is in use of it.
+//! One admission limit and its current usage.
 
 use super::limits::{Cost, Dimension, Level, Limit, Refusal, Used};
 
-/// One limit and what is in use of it, which never exceeds the limit.
+/// One limit and its current usage, which never exceeds the limit.
 #[derive(Debug)]
 pub(super) struct Gauge {
     limit: Limit,
@@ -56,8 +56,8 @@ impl Gauge {
         cost.requests <= limit.requests - taken.requests && cost.bytes <= limit.bytes - taken.bytes
     }
 
-    /// Why `cost` does not fit besides `ahead`, the cost of the next waiter for this limit; requests are checked before bytes. A
-    /// cost of zero in one dimension is not limited by it.
+    /// Returns a refusal if `cost` does not fit in addition to `ahead`, the cost of this limit's next waiter.
+    /// Requests are checked before bytes. A dimension in which the cost is zero never causes a refusal.
     pub(super) fn saturated(&self, level: Level, cost: Cost, ahead: Option<Cost>) -> Option<Refusal> {
         let asked = cost.saturating_add(ahead.unwrap_or_default()).saturating_add(self.reserved);
         let used = self.used();
@@ -70,7 +70,7 @@ impl Gauge {
         }
     }
 
-    /// Why `cost` exceeds the limit by itself.
+    /// Returns a refusal if `cost` alone exceeds the limit.
     pub(super) fn too_large(&self, level: Level, cost: Cost) -> Option<Refusal> {
         if cost.requests > self.limit.requests {
             Some(self.refusal(level, Dimension::Requests, cost))

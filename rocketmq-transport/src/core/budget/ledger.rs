@@ -1,6 +1,7 @@
-//! The books of the budget: the gauges of the tree and the queues at its leaves, all behind one lock.
+//! Admission bookkeeping: the usage gauges for the client, peers and classes, and each class's wait queue,
+//! all behind one lock.
 //!
-//! This file knows what is in use and who is next. [`admission`](super::admission) decides who is admitted.
+//! This file tracks usage and queue order. [`admission`](super::admission) decides who is admitted.
 
 use std::collections::VecDeque;
 
@@ -28,7 +29,7 @@ pub(super) struct Ledger {
     pub(super) rotation: VecDeque<u32>,
     /// Waiters with a reservation that they have yet to take.
     pub(super) reserved: List,
-    /// A lower bound of the deadlines of these waiters.
+    /// A lower bound on the deadlines of the waiters in `reserved`.
     pub(super) reserved_until: Option<Instant>,
     /// The latest instant passed in by any caller.
     latest: Option<Instant>,
@@ -77,7 +78,7 @@ impl Ledger {
         })
     }
 
-    /// The peer's budget handle was dropped. The peer is removed once nothing is in use of it.
+    /// Records that the peer's budget handle was dropped. The peer is removed once its usage reaches zero.
     pub(super) fn drop_handle(&mut self, peer: u32) {
         self.peers.at_mut(peer).has_handle = false;
         self.remove_unused(peer);
@@ -152,11 +153,11 @@ impl Ledger {
         node.leaves[leaf.class as usize].gauge.fits(cost) && (leaf.class == Class::Control || shared())
     }
 
-    /// The first limit that has no room for `cost` besides the next waiter for the same limit.
+    /// The first limit that lacks capacity for `cost` in addition to that limit's next waiter.
     pub(super) fn saturated(&self, leaf: Leaf, cost: Cost) -> Option<Refusal> {
         let node = self.peers.at(leaf.peer);
         let LeafNode { gauge, queue } = &node.leaves[leaf.class as usize];
-        // A waiter that fits this gauge waits for another one and has no claim here.
+        // A waiter that fits this gauge is blocked by a different limit, so no capacity is kept for it here.
         let ahead = |gauge: &Gauge, waiter: Option<u32>| {
             waiter.map(|waiter| self.waiter(waiter).cost).filter(|cost| !gauge.fits(*cost))
         };
@@ -184,8 +185,8 @@ impl Ledger {
         node.gauge.too_large(Level::Peer, cost).or_else(|| self.client.too_large(Level::Client, cost))
     }
 
-    /// The next waiter of `peer`: the first in the queue of the first class, in the order of service, whose own gauge has room for
-    /// it.
+    /// The next waiter for `peer`: the head of the first class queue, in round-robin order, that fits its
+    /// class limit.
     fn next_at(&self, peer: u32) -> Option<u32> {
         let PeerNode { order, leaves, .. } = self.peers.at(peer);
         order.iter().find_map(|class| {
@@ -194,7 +195,7 @@ impl Ledger {
         })
     }
 
-    /// The next waiter of `peer`, if the gauge of the peer has room for it too.
+    /// The next waiter for `peer`, if it also fits the peer limit.
     pub(super) fn next_that_fits_at(&self, peer: u32) -> Option<u32> {
         self.next_at(peer).filter(|next| self.peers.at(peer).gauge.fits(self.waiter(*next).cost))
     }
@@ -225,7 +226,7 @@ impl Ledger {
         waiter
     }
 
-    /// Whether `deadline` has passed, as far as callers have passed in the time.
+    /// Whether `deadline` has passed, judged by the latest time that any caller has passed in.
     pub(super) fn is_expired(&self, deadline: RequestDeadline) -> bool {
         self.latest.is_some_and(|latest| deadline.is_expired(latest))
     }
@@ -235,7 +236,7 @@ impl Ledger {
     }
 }
 
-/// The invariant of every caller.
+/// The panic message for a stale index.
 const WAITS: &str = "a waiter's index is used only while it waits";
 /// The number of slots for waiters that are kept when nobody waits.
 const MAX_IDLE_SLOTS: usize = 64;

@@ -1,8 +1,12 @@
-//! Values at stable indices that are used again.
+//! A slab that shrinks as its values are removed.
 
 use std::collections::BTreeSet;
 
-/// A vector with stable indices. Free slots are reused, the lowest first, so that those at the end can be released.
+/// A vector with stable indices. The lowest free slot is reused first, so that trailing slots can be
+/// released.
+///
+/// The `slab` crate reuses the most recently freed slot instead. After a burst of peers, one long-lived peer
+/// in a high slot would then keep the whole allocation alive.
 #[derive(Debug)]
 pub(super) struct Slab<T> {
     slots: Vec<Option<T>>,
@@ -51,7 +55,7 @@ impl<T> Slab<T> {
     }
 }
 
-/// The invariant of every caller.
+/// The panic message for a stale index.
 const HELD: &str = "an index is used only while its value is stored";
 /// The capacity below which no memory is released.
 const MIN_CAPACITY: usize = 64;

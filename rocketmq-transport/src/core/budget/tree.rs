@@ -1,4 +1,4 @@
-//! The handles of the budget: one for the client, one per peer.
+//! Handles to the admission budget: one for the client and one per peer.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl BudgetTree {
         Self { ledger: Arc::new(SharedLedger::new(Ledger::new(limits))) }
     }
 
-    /// New budgets whose use the gauges `rocketmq.transport.admitted.*` show.
+    /// Creates budgets that report their usage through the `rocketmq.transport.admitted.*` gauges.
     #[cfg(feature = "metrics")]
     pub(crate) fn measured(limits: Limits) -> Self {
         let ledger = SharedLedger::new(Ledger::new(limits)).with_gauges(UsageGauges::registered());

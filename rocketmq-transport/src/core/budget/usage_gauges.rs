@@ -1,10 +1,11 @@
-//! What is in use of the budgets, as gauges of the `metrics` facade.
+//! Reports admission usage through `metrics` gauges.
 
 use metrics::{Gauge, Unit, describe_gauge, gauge};
 
 use super::{account::Account, limits::Cost};
 
-/// Follows the permits of a tree, by class. No lock is held while they change, since the recorder is foreign code.
+/// Tracks outstanding permits by class. The gauges are updated outside any lock, because the recorder is user
+/// code.
 #[derive(Debug, Default)]
 pub(super) struct UsageGauges([ClassGauges; 4]);
 

@@ -5,7 +5,7 @@ use std::task::Waker;
 use super::{account::Leaf, limits::Cost};
 use crate::core::deadline::RequestDeadline;
 
-/// An entry of a queue. It uses nothing of the budget.
+/// An entry in a wait queue. Waiting itself consumes no capacity.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) leaf: Leaf,
@@ -22,7 +22,7 @@ pub(super) struct Waiter {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WaiterState {
-    /// In the queue of its leaf.
+    /// In the wait queue for its class and peer.
     Queued,
     /// Its cost is reserved; its future takes the permit when polled next.
     Reserved,

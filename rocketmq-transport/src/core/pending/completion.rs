@@ -1,4 +1,4 @@
-//! What became of responses.
+//! The results of matching responses to requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
 /// A response that completed no request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unmatched {
-    /// Its request had ended earlier; a tombstone remembered it.
+    /// The request had already been abandoned, and the response matched its tombstone.
     Late {
         /// The time since the end of the request.
         by: Duration,
@@ -32,7 +32,7 @@ pub(crate) enum Unmatched {
 pub(crate) struct Completions {
     /// Set if the generation is retired and no caller waits on it any more.
     pub(super) drained: bool,
-    /// By opaque, the responses that completed no request.
+    /// The responses that completed no request, with their opaques.
     pub(super) unmatched: Vec<(i32, Unmatched)>,
     pub(super) deferred: Vec<Deferred>,
     /// Dropped outside the lock.
@@ -42,7 +42,7 @@ pub(crate) struct Completions {
 }
 
 impl Completions {
-    /// Returns the permits of the completed requests, and then wakes their callers.
+    /// Releases the permits of the completed requests, and then wakes their callers.
     pub(crate) fn release(&mut self) {
         for deferred in &mut self.deferred {
             deferred.move_permit(&mut self.permits);
@@ -58,7 +58,7 @@ impl Completions {
         self.unmatched.drain(..)
     }
 
-    /// Whether the generation is retired and no caller waits on it any more. Resets the answer.
+    /// Whether the generation is retired and no caller waits on it any more. Resets the flag.
     pub(crate) fn take_drained(&mut self) -> bool {
         std::mem::take(&mut self.drained)
     }

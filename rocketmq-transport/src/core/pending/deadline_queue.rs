@@ -1,4 +1,4 @@
-//! Deadlines in order.
+//! A priority queue of deadlines, optimised for mostly ascending insertion.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,8 +9,8 @@ use tokio::time::Instant;
 /// The deadlines of one timeout setting are added in ascending order, and form a run. An addition touches only its own run, so that
 /// items with a distant deadline do not slow down the others.
 ///
-/// Items are not removed when they end: `is_alive` tells those that remain. Dead ones are dropped at the front of a run, and
-/// everywhere in it once it has doubled.
+/// Items are removed lazily: `is_alive` tells which ones still matter. Dead items are dropped from the front
+/// of a run, and from the whole run once its length has doubled.
 #[derive(Debug)]
 pub(super) struct DeadlineQueue<T> {
     /// At most [`MAX_RUNS`].
@@ -75,7 +75,8 @@ impl<T> DeadlineQueue<T> {
         self.others.insert((at, self.added), item);
     }
 
-    /// Takes the earliest living item whose deadline has come at `now`. Without one, the timer is to be set to [`next`](Self::next).
+    /// Takes the earliest live item that is due at `now`. If there is none, set the timer to
+    /// [`next`](Self::next).
     pub(super) fn take_due(&mut self, now: Instant, is_alive: impl Fn(&T) -> bool) -> Option<T> {
         self.runs.iter_mut().for_each(|run| run.drop_dead_front(&is_alive));
         while self.others.first_key_value().is_some_and(|(_, first)| !is_alive(first)) {
@@ -93,12 +94,14 @@ impl<T> DeadlineQueue<T> {
         }
     }
 
-    /// The deadline of the first living item when [`take_due`](Self::take_due) last found none due, or an earlier one added since.
+    /// The deadline of the first live item when [`take_due`](Self::take_due) last found none due, or an
+    /// earlier one added since.
     pub(super) const fn next(&self) -> Option<Instant> {
         self.next
     }
 
-    /// Releases memory that the living items, at most `alive`, do not need. Visits them only if most items are dead.
+    /// Releases memory that the live items, at most `alive`, do not need. Visits them only if most items are
+    /// dead.
     pub(super) fn shrink(&mut self, alive: usize, is_alive: impl Fn(&T) -> bool) {
         if self.len() > 2 * alive {
             self.runs.iter_mut().for_each(|run| run.sweep(&is_alive));
@@ -163,7 +166,7 @@ impl<T> Run<T> {
 const MAX_RUNS: usize = 8;
 /// A run drops dead items at each multiple of this length, so that a first item that lives long is not checked at every addition.
 const TRIM_INTERVAL: usize = 16;
-/// The least length at which dead items are dropped, so that the cost is spread over many additions.
+/// The minimum length at which dead items are swept, which amortises the cost over many insertions.
 const MIN_SWEEP: usize = 64;
 
 #[cfg(test)]

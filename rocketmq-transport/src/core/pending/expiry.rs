@@ -1,4 +1,4 @@
-//! The functions of a table that the timer of its connection needs.
+//! Pending table operations used by the connection's deadline timer.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::{
 use crate::core::request::RequestRecord;
 
 impl GenerationTable {
-    /// Makes a request that was due come again `at` that time, if it is still pending then.
+    /// Reschedules a due request to expire `at` a later time, if it is still pending then.
     pub(crate) fn postpone(&self, record: &RequestRecord, at: Instant) {
         let mut guard = self.inner.lock();
         let Inner { entries, deadlines, .. } = &mut *guard;
@@ -25,7 +25,8 @@ impl GenerationTable {
             && inner.entries.values().any(|entry| entry.status == Status::Pending && matches(&entry.record))
     }
 
-    /// Fills `due`, up to a length of `max`, with the pending requests whose limit has come at `now`. Returns the next limit.
+    /// Fills `due`, up to a length of `max`, with the pending requests that are due at `now`. Returns when
+    /// the next request is due.
     pub(crate) fn take_due(
         &self,
         now: Instant,

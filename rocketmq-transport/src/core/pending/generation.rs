@@ -1,6 +1,8 @@
-//! The pending requests and tombstones of one generation, by opaque.
+//! The pending table for one physical connection (a generation), keyed by opaque. It also holds tombstones:
+//! abandoned requests whose response may still arrive.
 //!
-//! The lock of the table also protects the deadlines and the lanes, so that a request enters all three in one step.
+//! The table's lock also protects the deadline queue and the write queues (lanes), so a request enters all
+//! three atomically.
 
 use std::{mem, sync::Arc};
 
@@ -54,9 +56,10 @@ pub(crate) struct Inner {
     phase: Phase,
     pub(super) entries: OpaqueMap<Entry>,
     pub(super) tombstones: Tombstones,
-    /// Without the counts of pending requests and tombstones, which follow from the fields above.
+    /// Excludes pending requests and tombstones, whose counts are derived from the fields above.
     pub(super) counts: RequestCounts,
-    /// Opaques, so that a request that has ended holds no memory here but its item.
+    /// Stores opaques rather than records, so that a finished request's record can be freed while its entry
+    /// is still queued.
     pub(super) deadlines: DeadlineQueue<i32>,
     /// The opaque of the latest request that has had a response. At first, the one before the first request.
     latest_answered: i32,
@@ -83,7 +86,7 @@ pub(crate) enum Refused {
     OpaqueInUse,
 }
 
-/// Who ends a request at its limits.
+/// Which timer enforces a request's time limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expiry {
     /// The timer of the connection, which [takes](GenerationTable::take_due) it from the table.
@@ -92,11 +95,11 @@ pub(crate) enum Expiry {
     ByCaller,
 }
 
-/// Whether a new request concerns the timer of the connection.
+/// Whether a new request requires resetting the connection's timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimerChange {
     None,
-    /// Its limit comes before the one that the timer is set to.
+    /// The request expires before the timer would fire.
     Earlier,
 }
 
@@ -107,7 +110,7 @@ pub(crate) enum Removal {
     Failed,
 }
 
-/// Whether a change of the table concerns the keeper of the channel.
+/// Whether a table change requires waking the channel's maintenance task (the keeper).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Minor,
@@ -157,7 +160,8 @@ impl GenerationTable {
         self.first_opaque.wrapping_add((before as u32).cast_signed())
     }
 
-    /// Counts the requests from the one with `opaque` on: all that were made, and those up to the latest that was answered.
+    /// Returns two counts, both starting at the request with `opaque`: all requests made since, and those up
+    /// to the newest request that has received a response.
     pub(crate) fn requests_from(&self, Opaque(opaque): Opaque) -> (u32, u32) {
         let count = |end: i32| u32::try_from(end.wrapping_sub(opaque)).unwrap_or(0);
         let answered = count(self.inner.lock().latest_answered.wrapping_add(1));
@@ -180,7 +184,7 @@ impl GenerationTable {
     ) -> Result<TimerChange, Refused> {
         let mut inner = self.inner.lock();
         let change = inner.register(record, expiry, now)?;
-        // If the lanes are closed, the task that closed them ends the record.
+        // If the lanes are closed, the task that closed them fails the request.
         let pushed = inner.lanes.push(record);
         drop(inner);
         if let Ok(Some(writer)) = pushed {
@@ -255,8 +259,8 @@ impl GenerationTable {
         self.inner.lock().counts.counters.unsolicited += 1;
     }
 
-    /// Accepting → Draining; false if it was not accepting. A close by the owner replaces another reason, since it does not wait
-    /// for late responses.
+    /// Accepting → Draining. Returns `false` if the table was not accepting. Closing the transport overrides
+    /// an earlier reason, because a close does not wait for late responses.
     pub(crate) fn retire(&self, reason: RetireReason, now: Instant) -> bool {
         let mut inner = self.inner.lock();
         match inner.phase {
@@ -273,7 +277,8 @@ impl GenerationTable {
         false
     }
 
-    /// Whether it accepts requests, as far as is known without the lock; [`submit`](Self::submit) decides.
+    /// A lock-free hint whether the table accepts requests. [`submit`](Self::submit) makes the authoritative
+    /// check.
     pub(crate) fn is_accepting(&self) -> bool {
         self.accepting.load(Relaxed)
     }
@@ -282,14 +287,14 @@ impl GenerationTable {
         self.inner.lock().phase
     }
 
-    /// Refuses all further requests. Returns the phase before.
+    /// Refuses all further requests. Returns the previous phase.
     pub(crate) fn close(&self) -> Phase {
         let before = mem::replace(&mut self.inner.lock().phase, Phase::Closed);
         self.accepting.store(false, Relaxed);
         before
     }
 
-    /// Removes all records of a closed table. The caller ends them.
+    /// Removes all records of a closed table. The caller must fail their requests.
     pub(crate) fn drain(&self) -> Vec<Arc<RequestRecord>> {
         let mut inner = self.inner.lock();
         debug_assert_eq!(inner.phase, Phase::Closed, "closed before it is drained");
@@ -403,13 +408,14 @@ impl Inner {
     }
 }
 
-/// Tells whether the caller of the request with an opaque still waits.
+/// Returns a predicate that tests whether the request with a given opaque is still pending.
 #[inline]
 pub(super) fn is_pending(entries: &OpaqueMap<Entry>) -> impl Fn(&i32) -> bool {
     |opaque| entries.get(*opaque).is_some_and(|entry| matches!(entry.status, Status::Pending))
 }
 
-/// No entry has the opaque; whether it was ever issued is known to the table.
+/// No entry has this opaque. `ever_used` is a placeholder, because only the outer table knows which opaques
+/// were issued.
 const UNKNOWN_OPAQUE: Unmatched = Unmatched::Unsolicited { ever_used: false };
 
 #[cfg(test)]

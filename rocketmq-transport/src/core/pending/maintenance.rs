@@ -1,4 +1,5 @@
-//! The functions of a table that its keeper needs: tombstones, silence checks, snapshots and memory.
+//! Pending table operations used by the channel's maintenance task (the keeper): tombstones, silence checks,
+//! snapshots and releasing memory.
 
 use std::sync::Arc;
 
@@ -11,9 +12,10 @@ use super::{
 use crate::core::request::RequestRecord;
 
 impl GenerationTable {
-    /// Turns the entry of `record` into a tombstone. `silence_check_at` is known once the last byte of the frame has left.
+    /// Turns the entry of `record` into a tombstone. `silence_check_at` is known once the last byte of the
+    /// frame has been written.
     ///
-    /// The keeper is notified of the first tombstone. It finds the others when the window of that one ends.
+    /// Only the first tombstone notifies the keeper. It finds later ones when the first expires.
     pub(crate) fn add_tombstone(
         &self,
         record: &Arc<RequestRecord>,
@@ -48,7 +50,8 @@ impl GenerationTable {
         if tombstones.count() > max { tombstones.evict_beyond(entries, max) } else { Vec::new() }
     }
 
-    /// Removes the tombstones made at `horizon` or before. Also returns when the oldest of the others was made.
+    /// Evicts the tombstones created at or before `horizon`, and reports when the oldest remaining one was
+    /// created.
     pub(crate) fn evict_until(&self, horizon: Option<Instant>) -> (Vec<Arc<RequestRecord>>, Option<Instant>) {
         let mut guard = self.inner.lock();
         let Inner { entries, tombstones, .. } = &mut *guard;
@@ -62,7 +65,7 @@ impl GenerationTable {
         tombstones.take_silence_check(entries, until)
     }
 
-    /// When the silence of the peer is checked next.
+    /// When to check next whether the peer is silent.
     pub(crate) fn next_silence_check(&self) -> Option<Instant> {
         self.inner.lock().tombstones.next_silence_check()
     }

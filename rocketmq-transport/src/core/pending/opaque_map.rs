@@ -19,7 +19,8 @@ pub(super) struct OpaqueMap<T> {
     in_ring: usize,
     /// Values evicted from the ring. This crate issues the keys, so the hash need not resist crafted collisions.
     old: FxHashMap<i32, T>,
-    /// The largest distance from the first opaque of one that was moved to `old`. Recent opaques are beyond it, and need no hashing.
+    /// The largest distance from `first` of any opaque moved to `old`. Lookups of newer opaques skip the hash
+    /// map.
     furthest_old: u32,
 }
 

@@ -1,4 +1,5 @@
-//! The tombstones of one generation: their age, and when the silence of the peer is checked because of them.
+//! Tombstones: abandoned requests whose response may still arrive. Tracks their age, and when each missing
+//! response should trigger a check for a silent peer.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -19,14 +20,16 @@ pub(super) struct Entry {
 pub(super) enum Status {
     /// The caller waits.
     Pending,
-    /// The request has ended. `silence_check_at` is set from the last byte of its frame until the check was made.
+    /// The request was abandoned. `silence_check_at` is set once its frame is fully written, and cleared
+    /// after the check.
     Tombstone { silence_check_at: Option<Instant> },
 }
 
 /// The tombstones of one generation.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
-    /// When each was made and its opaque, oldest first. Some may have been answered since: see [`trim`](Self::trim).
+    /// Each tombstone's creation time and opaque, oldest first. Some may have received their response since;
+    /// see [`trim`](Self::trim).
     by_age: VecDeque<(Instant, i32)>,
     count: usize,
     /// The earliest silence check of all tombstones.
@@ -59,7 +62,7 @@ impl Tombstones {
         is_earliest
     }
 
-    /// A tombstone was removed from `entries`.
+    /// Records that a tombstone was removed from `entries`.
     pub(super) fn removed(&mut self, entries: &OpaqueMap<Entry>) {
         self.count -= 1;
         self.trim(entries);
@@ -91,7 +94,8 @@ impl Tombstones {
         due
     }
 
-    /// Removes the tombstones made at `horizon` or before. Also returns when the oldest of the others was made.
+    /// Evicts the tombstones created at or before `horizon`, and reports when the oldest remaining one was
+    /// created.
     pub(super) fn evict_until(
         &mut self,
         entries: &mut OpaqueMap<Entry>,

@@ -1,4 +1,5 @@
-//! What a transition of a record leaves to do: in lane and table, and once no lock is held.
+//! The follow-up work after a request's state transition: updating the write queue (lane) and pending table,
+//! and releasing resources outside the lock.
 
 use std::{task::Waker, time::Duration};
 
@@ -27,9 +28,9 @@ pub(crate) enum Effect {
     Late { by: Duration },
 }
 
-/// What an ended request held: to be released, in the order of the fields, when no lock is held.
+/// A finished request's resources. Drop this value outside any lock to release them in field order.
 ///
-/// Dropping it does that. The permit is returned before the caller is woken, so that the caller finds it available.
+/// The permit is released before the caller is woken, so that the caller finds the capacity available.
 #[derive(Debug, Default)]
 #[must_use]
 pub(crate) struct Deferred {

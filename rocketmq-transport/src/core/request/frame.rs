@@ -10,7 +10,7 @@ pub(crate) struct Frame {
     /// Everything before the body.
     pub(crate) head: Vec<u8>,
     pub(crate) body: Bytes,
-    /// Returned when the frame is dropped: when it is withdrawn, or when the writer has finished it.
+    /// Released when the frame is dropped: when it is withdrawn, or when the writer has finished it.
     pub(crate) permit: Permit,
 }
 

@@ -96,8 +96,8 @@ impl Events {
         self.cancellation.is_none() && self.response.is_none()
     }
 
-    /// Records a cancellation. The first one counts, but a start-by instant is superseded: it does not end a request that turns
-    /// out to have started.
+    /// Records a cancellation. The first one wins, except that a start-by expiry can be overridden, because
+    /// it has no effect if the write turns out to have started.
     pub(super) fn cancel(&mut self, cancellation: Cancellation) {
         if self.cancellation.is_none_or(|earlier| earlier == Cancellation::NotStarted) {
             self.cancellation = Some(cancellation);

@@ -1,4 +1,4 @@
-//! The parameters of a request, and what can end it from outside.
+//! A request's fixed parameters, cancellation reasons and outcomes.
 
 use std::time::Duration;
 
@@ -31,9 +31,9 @@ pub(crate) struct Terms {
     pub(crate) kind: Kind,
     pub(crate) deadline: RequestDeadline,
     pub(crate) expiry: ExpiryPolicy,
-    /// The instant by which the first byte of the frame must have left.
+    /// The instant by which the first byte of the frame must have been written.
     pub(crate) start_by: Option<Instant>,
-    /// The instant at which the caller is told that the request has not ended yet.
+    /// When to tell the caller that the request is overdue.
     pub(crate) overdue_at: Option<Instant>,
     /// How long the peer was asked to hold the response back.
     pub(crate) suspend: Duration,
@@ -75,8 +75,8 @@ impl Terms {
         self.overdue_at.is_some_and(|at| at <= now)
     }
 
-    /// The earliest instant at which a missing response counts as silence of the peer, for a frame whose last byte was accepted
-    /// at `written`; `None` means never.
+    /// The earliest instant at which a missing response suggests a silent peer, for a frame whose last byte
+    /// was accepted at `written`; `None` means never.
     pub(crate) fn silence_check_at(&self, written: Instant, min_silence: Duration) -> Option<Instant> {
         let silent = written.checked_add(self.suspend)?.checked_add(min_silence)?;
         Some(silent.max(self.deadline.at()?))
@@ -111,7 +111,7 @@ fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
 /// Memory charged per request besides its frame: the record, its entries in lane and table, and the caller's future.
 pub(crate) const OVERHEAD: u64 = 512;
 
-/// What ends a request other than its response or its connection.
+/// Why a request was cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cancellation {
     /// The deadline passed.
@@ -133,7 +133,7 @@ impl Cancellation {
     }
 }
 
-/// How a request ended, for its caller.
+/// The result reported to the caller.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Answered(Command),
@@ -146,7 +146,7 @@ pub(crate) enum Outcome {
     },
 }
 
-/// The response to a request that has ended without it.
+/// The state of an abandoned request's response.
 #[derive(Clone, Debug)]
 pub(crate) enum LateResponse {
     /// It may still arrive.

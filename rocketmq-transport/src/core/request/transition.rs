@@ -20,7 +20,8 @@ pub(super) struct Inner {
     pub(super) state: State,
     pub(super) clock: StageClock,
     pub(super) waker: Option<Waker>,
-    /// The permit for one request and its overhead, returned when the request ends. The frame has a permit of its own.
+    /// The permit for one request and its overhead, released when the request finishes. The frame has a
+    /// permit of its own.
     pub(super) permit: Option<Permit>,
 }
 
@@ -40,7 +41,7 @@ impl Inner {
         Some(Effect::Withdrawn)
     }
 
-    /// Applies the events of a poll in which a byte of the frame was accepted.
+    /// Applies the events that occurred during an offer in which the socket accepted at least one byte.
     pub(super) fn apply(
         &mut self,
         events: Events,

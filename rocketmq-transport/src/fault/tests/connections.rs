@@ -1,4 +1,4 @@
-//! Faults of connections, over pipes.
+//! Connection faults, over pipes.
 
 use std::io;
 

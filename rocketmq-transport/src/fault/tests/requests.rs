@@ -1,4 +1,4 @@
-//! Faults of requests.
+//! Request faults.
 
 use tokio::time::Instant;
 

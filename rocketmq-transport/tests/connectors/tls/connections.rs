@@ -1,4 +1,4 @@
-//! Connections that buffer, that have a single byte of room, and that end.
+//! TLS buffering, streams with a one-byte capacity, and closing.
 
 use std::{
     io,

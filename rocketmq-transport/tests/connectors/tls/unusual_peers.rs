@@ -1,4 +1,4 @@
-//! Certificates of X.509 version 1, and servers that do something else than send a session ticket after the handshake.
+//! X.509 version 1 certificates, and servers that do not send a session ticket after the handshake.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc, task::Poll, time::Duration};
 

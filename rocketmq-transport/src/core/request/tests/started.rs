@@ -1,4 +1,4 @@
-//! Calls of whose frames the socket accepted a part or all.
+//! Calls whose frames were partly or fully written.
 
 use super::*;
 

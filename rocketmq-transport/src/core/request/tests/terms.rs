@@ -1,4 +1,4 @@
-//! The instants that follow from the terms of a request.
+//! The time limits derived from a request's parameters.
 
 use super::*;
 
