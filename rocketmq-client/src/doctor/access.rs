@@ -107,14 +107,14 @@ pub(super) async fn check_pop_retries(
     };
     match probe.call(peer, &ack).await.err() {
         Some(error) if is_forbidden(&error) && probe.options.needs_pop => {
-            let detail = format!("the user may not ack the retries of POP: {error}");
+            let detail = format!("the user may not ack POP retries: {error}");
             list.finding("access", "forbidden", detail, &format!("Grant {right} with mqadmin updateAcl."));
         }
         Some(error) if is_forbidden(&error) => list.note(
             "access",
             format_args!("a POP consumer needs {right} to ack retries; group and pull consumers do not"),
         ),
-        error => record(list, "ack the retries of POP", error),
+        error => record(list, "ack POP retries", error),
     }
 }
 
@@ -124,7 +124,7 @@ fn record(list: &mut Checklist, action: &str, error: Option<OperationError>) {
             list.finding("access", "forbidden", format_args!("the user may not {action}: {error}"), GRANT);
         }
         Some(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
-            list.skipped("access", format_args!("the server does not tell whether the user may {action}"));
+            list.skipped("access", format_args!("the server does not report whether the user may {action}"));
         }
         Some(error @ OperationError::Answer { code: Code::SYSTEM_ERROR | Code::SYSTEM_BUSY, .. }) => {
             list.skipped("access", format_args!("it is unknown whether the user may {action}: {error}"));

@@ -61,7 +61,8 @@ async fn run(
         return None;
     };
     let remedy = format!(
-        "If the server runs, its announced address is valid only in its own network: set {setting}, or use --map {}=HOST:PORT.",
+        "If the server is running, its announced address is reachable only from its own network: set \
+         {setting}, or use --map {}=HOST:PORT.",
         server.address
     );
     connect::check(probe, list, &peer, &remedy).await?;
@@ -146,7 +147,8 @@ fn greeting_failed(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer
     match error {
         OperationError::Transport(error) if server.is_proxy && error.kind().is_http2_peer() => {
             let detail = "the proxy runs in local mode, so its routes name its gRPC port";
-            let remedy = "Use the name server (usually port 9876) as --namesrv. The broker in the proxy serves its own port.";
+            let remedy = "Use the name server (usually port 9876) as --namesrv. The broker inside the proxy \
+                          listens on its own port.";
             list.finding("request", "local-proxy", detail, remedy);
         }
         error => access::failed(probe, list, "request", error),
@@ -155,7 +157,7 @@ fn greeting_failed(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer
 
 fn check_version(list: &mut Checklist, version: ServerVersion) {
     let Some(release) = version.release() else {
-        return list.skipped("version", "the server names none");
+        return list.skipped("version", "the server does not report its version");
     };
     if release < OLDEST_SUPPORTED {
         let remedy = format!("Upgrade the broker. This client supports {OLDEST_SUPPORTED} and later.");
@@ -204,7 +206,8 @@ async fn check_settings(
         match probe.call(peer, &GetAllGroups).await {
             Ok(groups) if groups.contains_key(&group) => {}
             Ok(_) => {
-                let detail = "the broker lacks the group, and autoCreateSubscriptionGroup is false";
+                let detail = "the group does not exist on this broker, and autoCreateSubscriptionGroup is \
+                              false";
                 list.finding(
                     "settings",
                     "no-group",
@@ -217,7 +220,7 @@ async fn check_settings(
             }
         }
     }
-    list.otherwise_ok("settings", "the name and the permission of the broker are in order");
+    list.otherwise_ok("settings", "the broker's name and permissions are correct");
     settings
 }
 
@@ -226,7 +229,7 @@ fn check_disk(list: &mut Checklist, runtime_info: &Command, settings: &Settings)
     let ratios = ["commitLogDiskRatio", "consumeQueueDiskRatio"].into_iter();
     let ratios = ratios.filter_map(|name| info.as_ref()?.table.get(name)?.parse::<f64>().ok());
     let Some(used) = ratios.filter(|ratio| *ratio >= 0.0).reduce(f64::max) else {
-        return list.skipped("disk", "the server does not tell how full it is");
+        return list.skipped("disk", "the server does not report its disk usage");
     };
     // The default and the bounds are those of `DefaultMessageStore`.
     let limit = settings.get("diskSpaceWarningLevelRatio").and_then(|percent| percent.parse().ok());
@@ -245,7 +248,8 @@ fn check_replicas(list: &mut Checklist, replicas: usize, settings: &Settings) {
         return;
     }
     if replicas == 0 {
-        let detail = "brokerRole is SYNC_MASTER, and no replica is registered: new messages have no copy";
+        let detail = "brokerRole is SYNC_MASTER, but no replica is registered: new messages are not \
+                      replicated";
         list.finding(
             "replicas",
             "no-replica",
@@ -272,7 +276,7 @@ fn check_pop(
             ("POP is off, because timerWheelEnable is false", "Set it to true and restart the broker")
         }
         Some(true) => return list.ok("pop", "the broker serves POP"),
-        None => return list.skipped("pop", "the server does not tell whether POP is on"),
+        None => return list.skipped("pop", "the server does not report whether POP is enabled"),
     };
     if probe.options.needs_pop {
         list.finding("pop", "no-pop", reason, &format!("{remedy}, or use a group consumer."));

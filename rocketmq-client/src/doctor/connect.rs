@@ -65,7 +65,7 @@ async fn resolve(probe: &Probe, list: &mut Checklist, peer: &Peer, remedy: &str)
         }
         Some(Ok(_)) => "no address".to_owned(),
         Some(Err(error)) => error.to_string(),
-        None => "no answer in time".to_owned(),
+        None => "the lookup timed out".to_owned(),
     };
     let remedy = format!("Check the spelling, and the DNS settings of this machine. {remedy}");
     list.finding("resolve", "unresolved", format_args!("{}: {reason}", peer.host()), &remedy);
@@ -77,7 +77,7 @@ pub(super) fn failed(list: &mut Checklist, step: &'static str, error: &Operation
     let (name, remedy) = match error {
         OperationError::Transport(error) => transport_finding(error.kind()),
         OperationError::Answer { code: Code::SYSTEM_BUSY, .. } => {
-            ("busy", "The server is overloaded or starting. Check its processor, disk and log.")
+            ("busy", "The server is overloaded or starting. Check its CPU, disk and log.")
         }
         _ => REQUEST_FAILED,
     };
@@ -105,10 +105,12 @@ fn transport_finding(kind: &TransportErrorKind) -> (&'static str, &'static str) 
 
 const fn tls_finding(kind: TlsErrorKind) -> (&'static str, &'static str) {
     match kind {
-        TlsErrorKind::UnknownIssuer => ("tls-issuer", "Pass the certificate of the issuer with --tls-ca."),
-        TlsErrorKind::WrongName => {
-            ("tls-name", "Pass a name of the certificate with --tls-server-name, or issue one for this host.")
-        }
+        TlsErrorKind::UnknownIssuer => ("tls-issuer", "Pass the issuer's certificate with --tls-ca."),
+        TlsErrorKind::WrongName => (
+            "tls-name",
+            "Pass a name listed in the certificate with --tls-server-name, or issue a \
+                          certificate for this host.",
+        ),
         TlsErrorKind::Expired => {
             ("tls-expired", "Check the clock of this machine, and renew the certificate.")
         }
@@ -121,7 +123,7 @@ const fn tls_finding(kind: TlsErrorKind) -> (&'static str, &'static str) {
             "Set tls.server.mode to permissive or enforcing at the server, or connect without TLS.",
         ),
         TlsErrorKind::TimedOut => SILENT,
-        _ => ("tls-failed", "Check the certificate of the server, and that it offers TLS 1.2 or 1.3."),
+        _ => ("tls-failed", "Check the server's certificate, and that the server offers TLS 1.2 or 1.3."),
     }
 }
 
@@ -137,7 +139,8 @@ impl Connector for Dialled {
 
 const SILENT: (&str, &str) = (
     "silent",
-    "The port accepts connections, but nothing responds. Check whether the server is suspended, collects garbage or waits \
-     for its disk, and that the port is the right one. Behind a proxy, the broker may be down.",
+    "The port accepts connections, but nothing responds. Check that the port is correct, and whether the \
+     server is suspended, paused for garbage collection or blocked on its disk. Behind a proxy, the broker \
+     may be down.",
 );
-const REQUEST_FAILED: (&str, &str) = ("request-failed", "Look for the reason in the log of the server.");
+const REQUEST_FAILED: (&str, &str) = ("request-failed", "Look for the reason in the server's log.");

@@ -48,7 +48,7 @@ use crate::{
 pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]) -> Vec<Check> {
     let mut list = Checklist::new(format_args!("group {name}"));
     if servers.iter().all(|server| server.is_proxy) {
-        list.skipped("group", "these checks need a name server that knows the brokers, and no proxy");
+        list.skipped("group", "these checks need a name server with registered brokers, not a proxy");
         return list.checks;
     }
     match watch(probe, name).await {
@@ -178,7 +178,7 @@ fn report(list: &mut Checklist, name: &str, look: &Look<'_>, findings: &[Finding
         let reason = "unknown with POP, static topics, or members that do not report";
         list.skipped("owners", format_args!("{reason}: {}", listed(unknown)));
     }
-    list.otherwise_ok("owners", "no queue stays without an owner, or with several");
+    list.otherwise_ok("owners", "no queue is left unowned or has several owners");
     add_findings(list, name, findings, "offsets");
     let has_cause = |it: &Finding| it.problem.step == "owners" && it.problem != SHARED;
     let limit = if findings.iter().any(has_cause) { " in a queue with an owner" } else { "" };

@@ -192,7 +192,7 @@ fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
         servers.iter().filter(|server| server.is_replica == is_replica).map(|server| &server.broker).collect()
     };
     for broker in &with(true) - &with(false) {
-        let remedy = "Start the master, or check the election. Replicas take no messages.";
+        let remedy = "Start the master, or check the master election. Replicas do not accept sends.";
         list.finding("masters", "no-master", format_args!("{broker} has only replicas"), remedy);
     }
     list.otherwise_ok("masters", "each broker has a master");
@@ -201,21 +201,27 @@ fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
 fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let all = views.iter().flat_map(|view| &view.route.queue_datas);
     let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
-    let remedy = "Unless the broker is being drained, set the permission again with \
-                  `rmq topic create --topic TOPIC --broker BROKER --update --permission read-write`, and --queues if it has none. \
-                  brokerPermission, mqadmin wipeWritePerm and a replica that acts as master also take permissions away.";
+    let remedy = "Unless the broker is being drained, restore the permission with `rmq topic create --topic \
+                  TOPIC --broker BROKER --update --permission read-write`, adding --queues if the topic has \
+                  none there. Permissions can also be removed by brokerPermission, by mqadmin \
+                  wipeWritePerm, or when a replica acts as master.";
     for (broker, queues) in distinct {
         // These commands show no plan, so they must not reach another broker, which may be closed on purpose.
         let at_broker = |remedy: &str| fill_all(remedy, &[("BROKER", Some(&queues.broker_name))]);
         let remedy = &at_broker(remedy);
         if queues.perm & TopicRoute::PERM_WRITE == 0 || queues.write_queue_nums <= 0 {
-            list.finding("permissions", "not-writable", format_args!("{broker} takes no messages"), remedy);
+            list.finding(
+                "permissions",
+                "not-writable",
+                format_args!("{broker} does not accept messages"),
+                remedy,
+            );
         }
         if queues.perm & TopicRoute::PERM_READ == 0 {
             list.finding(
                 "permissions",
                 "not-readable",
-                format_args!("{broker} hands out no messages"),
+                format_args!("{broker} does not deliver messages"),
                 remedy,
             );
         } else if queues.write_queue_nums > queues.read_queue_nums {
@@ -230,5 +236,6 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     list.otherwise_ok("permissions", "the topic can be read and written at each broker");
 }
 
-const REGISTER: &str = "Check that the brokers run, that namesrvAddr of each lists all name servers, and that these belong to \
-                        one cluster. After a restart, a name server needs up to 60 s to learn the brokers.";
+const REGISTER: &str = "Check that the brokers are running, that each broker's namesrvAddr lists all name \
+                        servers, and that the name servers belong to the same cluster. After a name server \
+                        restarts, brokers take up to 60 s to register with it.";

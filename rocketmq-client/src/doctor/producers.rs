@@ -27,7 +27,7 @@ async fn check_master(probe: &Probe, group: &str, server: &AnnouncedServer) -> V
     let mut list = Checklist::new(format_args!("producer group {group}"));
     let (routes, broker) = (&probe.client.routes, &server.broker);
     let Some(peer) = routes.addresses().reachable(&server.address).filter(|_| !server.is_proxy) else {
-        list.skipped(STEP, format_args!("{broker}: this check needs its own address, and no proxy"));
+        list.skipped(STEP, format_args!("{broker}: this check needs the broker's own address, not a proxy"));
         return list.checks;
     };
     match probe.call(&peer, &GetProducerConnections { group: &routes.namespace().qualify(group) }).await {
@@ -35,7 +35,8 @@ async fn check_master(probe: &Probe, group: &str, server: &AnnouncedServer) -> V
             STEP,
             "no-producers",
             format_args!("{broker} cannot ask the group about undecided transactions, and discards them after some minutes"),
-            "Start a producer of the group with a transaction checker. It needs this topic in its `topics`, and a call of `start`.",
+            "Start a producer in this group with a transaction checker. List this topic in its `topics`, \
+             and call `start`.",
         ),
         Ok(connections) => {
             let ids = listed(connections.iter().map(|connection| &connection.client_id));

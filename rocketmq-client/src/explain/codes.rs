@@ -15,152 +15,163 @@ pub const CODES: [CodeText; 39] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
-        developer: "`NotSent`: send again if there is time. `Unknown`: `late_outcome` waits for a response that may \
-                    still arrive, and `resolve_unknown` asks the brokers whether they have the message. Or send \
-                    again if a duplicate does no harm.",
-        operator: "Find the largest of the `*_ms` fields. `connect_ms`: the network path to the peer. \
-                   `before_write_ms`, `writing_ms`: the peer reads too slowly. `awaiting_response_ms`: with \
-                   `received_since_written=true`, the peer works but this request is slow (disk, store lock, \
-                   threads); with `false`, the peer has sent nothing since, and may be frozen or disconnected. With \
-                   `peer_late_ms`, it responds, but too late. With `client_stalled_ms`, our own runtime stood still.",
+        developer: "If the certainty is `NotSent`, resend if there is time. If it is `Unknown`, use \
+                    `late_outcome` to wait for a late response, or `resolve_unknown` to ask the brokers \
+                    whether they stored the message. You can also resend if a duplicate is harmless.",
+        operator: "Find the stage with the largest `*_ms` field. For `connect_ms`, check the network path \
+                   to the peer. `before_write_ms` or `writing_ms` means that the peer reads too slowly. For \
+                   `awaiting_response_ms`, look at `received_since_written`: if `true`, the peer is alive \
+                   but this request is slow (disk, store lock, threads); if `false`, the peer has sent \
+                   nothing since, and may be frozen or disconnected. `peer_late_ms` means that the peer \
+                   responds, but too late. `client_stalled_ms` means that the client's own runtime stalled.",
     },
     CodeText {
         code: "RMQ-T02",
-        meaning: "No byte was sent before the start-by time. A producer withdraws a request after half of the remaining time if \
-                  another broker is faster, and on a full link when its answer would come too late.",
-        developer: "The producer tries again while it has time. If you call the transport directly with \
-                    `start_by`, you can use another peer without the risk of a duplicate.",
+        meaning: "The request was withdrawn because none of it had been written by its start-by time. A \
+                  producer does this after half of the remaining time if another broker is faster. It also \
+                  sheds load this way on a saturated link, when the response would arrive too late.",
+        developer: "The producer retries while time remains. If you call the transport directly with \
+                    `start_by`, you can try another peer without risking a duplicate.",
         operator: "The same as for RMQ-T01 in the same stage.",
     },
     CodeText {
         code: "RMQ-T03",
-        meaning: "A limit of this client for requests or bytes in flight was reached. `admission` has the level \
-                  (class, peer, client), the dimension, the limit and the usage.",
-        developer: "Send more slowly, wait for admission (`max_in_flight` of a producer, \
-                    `Admission::Wait` in the transport), or raise the limit in \
-                    `admission`.",
-        operator: "Find out why so many requests are in flight. Requests to a slow or silent peer count against the limit \
-                   until their deadlines. Other lines with the same `peer` have the details.",
+        meaning: "The client reached a limit on requests or bytes in flight. The `admission` field shows \
+                  the level (class, peer or client), the dimension, the limit and the current usage.",
+        developer: "Send more slowly, wait for capacity (the producer's `max_in_flight`, or \
+                    `Admission::Wait` in the transport), or raise the limit named in `admission`.",
+        operator: "Find out why so many requests are in flight. Requests to a slow or unresponsive peer \
+                   count against the limit until their deadlines. See the other log lines with the same \
+                   `peer`.",
     },
     CodeText {
         code: "RMQ-T04",
-        meaning: "The request alone is larger than a limit. With these settings it can never be sent.",
-        developer: "Make the message smaller, or raise the limit in `admission`.",
-        operator: "Nothing on the broker. The settings of the client do not fit its messages.",
+        meaning: "The request exceeds a limit by itself, so it can never be sent with these settings.",
+        developer: "Make the message smaller, or raise the limit named in `admission`.",
+        operator: "The broker is not at fault. The client's limits are too low for its messages.",
     },
     CodeText {
         code: "RMQ-T05",
-        meaning: "The request does not fit a frame: it is longer than `max_frame_bytes`, or its header is longer \
-                  than `max_header_bytes`.",
+        meaning: "The request does not fit in a frame: it exceeds `max_frame_bytes`, or its header exceeds \
+                  `max_header_bytes`.",
         developer: "Make the body or the properties smaller.",
-        operator: "Nothing on the broker. It did not receive the request.",
+        operator: "The broker is not at fault, and did not receive the request.",
     },
     CodeText {
         code: "RMQ-T06",
-        meaning: "The dial failed. The text has the cause: connection refused, no route to the host, name not \
-                  resolved, no local port available, no connection within `connect_timeout`, or why the TLS handshake \
-                  has failed. If nobody has accepted a connection at a private, loopback or link-local IP address, the \
-                  text ends with the reason that is likely: *the broker announced 172.17.0.3:10911, which may be \
-                  reachable only in its own network*.",
-        developer: "Send again. The producer does so at another broker.",
-        operator: "Refused: check that the broker is running and that the route has the right port. Timeout or no \
-                   route: check the network and the firewall. Not resolved: check the name service. Address not \
-                   available: the client's machine has no free local port; look for sockets in TIME_WAIT. \
-                   Announced by the broker: set `brokerIP1` in the configuration of the broker to an address that \
-                   its clients can reach, or an address map in the client. TLS and address maps: see \
-                   [networks.md](networks.md).",
+        meaning: "Connecting failed. The error gives the cause: connection refused, no route to host, an \
+                  unresolved name, no free local port, no connection within `connect_timeout`, or a failed \
+                  TLS handshake. If nothing accepted the connection at a private, loopback or link-local IP \
+                  address, the error ends with the likely reason: *the broker announced 172.17.0.3:10911, \
+                  which may be reachable only in its own network*.",
+        developer: "Resend. The producer retries on another broker automatically.",
+        operator: "Connection refused: check that the broker is running and that the route lists the right \
+                   port. Timeout or no route: check the network and the firewall. Unresolved name: check \
+                   DNS. Address not available: the client's host has no free local port, so look for \
+                   sockets in TIME_WAIT. Unreachable announced address: set the broker's `brokerIP1` to an \
+                   address that clients can reach, or configure an address map in the client. For TLS and \
+                   address maps, see [networks.md](networks.md).",
     },
     CodeText {
         code: "RMQ-T07",
-        meaning: "An earlier dial failed, or an earlier connection ended before its first response, and the backoff \
-                  has not ended yet. The text has the cause.",
-        developer: "Nothing: the backoff is at most `max_backoff`, and the producer uses another broker or waits.",
-        operator: "Check the cause in the text. If a peer accepts connections and closes them at once, it is often a \
-                   proxy without a backend, the port of another service, or a broker that is starting.",
+        meaning: "The client is backing off before it reconnects, because an earlier connection attempt \
+                  failed or a connection closed before its first response. The error gives the cause.",
+        developer: "No action is needed. The backoff lasts at most `max_backoff`, and the producer uses \
+                    another broker or waits.",
+        operator: "Check the cause in the error. A peer that accepts connections and immediately closes \
+                   them is often a proxy without a backend, a different service, or a broker that is still \
+                   starting.",
     },
     CodeText {
         code: "RMQ-T08",
-        meaning: "The signer failed, so the request was not sent. The text has the signer's error.",
-        developer: "Handle the error of the signer: missing keys, a wrong clock, or a remote signing service.",
+        meaning: "The signer failed, so the request was not sent. The signer's own error is included.",
+        developer: "Fix what the signer reports, such as missing keys, a wrong clock or a failing remote \
+                    signing service.",
         operator: "Check where the signer gets its keys. The broker did not receive the request.",
     },
     CodeText {
         code: "RMQ-T09",
-        meaning: "The connection ended before the response. The text has the cause: closed by the peer, reset, \
-                  malformed bytes, or a socket that accepted nothing for `max_write_stall`.",
-        developer: "`NotSent`: send again. `Unknown`: the broker may have stored the message; send again only if a \
-                    duplicate does no harm.",
-        operator: "Check whether the broker was restarted or killed at that time. Write stall: check the broker's \
-                   machine, because nothing reads from its socket. Malformed bytes: check the port. A port that may require TLS: see \
-                   networks.md. Idle connections \
-                   that are closed: look for a firewall or load balancer with a shorter idle timeout than ours.",
+        meaning: "The connection was lost before the response arrived. The error gives the cause: closed by \
+                  the peer, reset, malformed data, or a write that made no progress for `max_write_stall`.",
+        developer: "If the certainty is `NotSent`, resend. If it is `Unknown`, the broker may have stored \
+                    the message, so resend only if a duplicate is harmless.",
+        operator: "Check whether the broker was restarted or killed at that time. After a write stall, \
+                   check the broker's host, because nothing is reading from its socket. After malformed \
+                   data, check the port. If the port may require TLS, see networks.md. If idle connections \
+                   are being closed, look for a firewall or load balancer whose idle timeout is shorter \
+                   than the client's.",
     },
     CodeText {
         code: "RMQ-T10",
-        meaning: "The transport was closed before the request ended, usually by a shutdown of the producer.",
-        developer: "Stop sending first, and give the shutdown enough time for the sends in flight. A message with \
-                    the certainty `Unknown` may be stored.",
-        operator: "Nothing, if the program was being stopped. Otherwise check the program.",
+        meaning: "The transport was closed before the request completed, usually because the producer was \
+                  shut down.",
+        developer: "Stop sending first, and give the shutdown enough time for the sends in flight. If the \
+                    certainty is `Unknown`, the message may be stored.",
+        operator: "This is expected while the application is stopping. Otherwise, check the application.",
     },
     CodeText {
         code: "RMQ-T11",
-        meaning: "A setting cannot be parsed or used: a choice, a limit, an address, credentials, a TLS file or a \
-                  proxy.",
-        developer: "Correct the value that the text names. No request was sent.",
+        meaning: "A setting cannot be parsed or used: a named option, a limit, an address, credentials, a \
+                  TLS file or a proxy.",
+        developer: "Correct the value named in the error. No request was sent.",
         operator: "Check the configuration, and that its files can be read.",
     },
     CodeText {
         code: "RMQ-T12",
-        meaning: "A frame, its JSON or a field of its header is malformed.",
+        meaning: "A frame, its JSON or one of its header fields is malformed.",
         developer: "You see this code as the cause of another failure, or if you decode frames yourself.",
-        operator: "Check that the port is one of RocketMQ, and whether it requires TLS.",
+        operator: "Check that the port belongs to RocketMQ, and whether it requires TLS.",
     },
     CodeText {
         code: "RMQ-T13",
-        meaning: "Code of the application has panicked: a connector, resolver, signer, header or request handler.",
-        developer: "Correct that code. The text says which it was.",
+        meaning: "Application code panicked in a connector, resolver, signer, header or request handler.",
+        developer: "Fix the code that panicked. The error says which it was.",
         operator: "Look for the panic in the program's output.",
     },
     CodeText {
         code: "RMQ-C01",
-        meaning: "The message is not valid: its topic, its size or its properties. The text has the details.",
-        developer: "Correct the message. No broker accepts it.",
-        operator: "Nothing. No request was sent.",
+        meaning: "The message's topic, size or properties are invalid. The error gives the details.",
+        developer: "Correct the message. No broker would accept it.",
+        operator: "No action is needed. No request was sent.",
     },
     CodeText {
         code: "RMQ-C02",
-        meaning: "The timeout was used up before the first attempt, usually by the route lookup. The text then has \
-                  the name servers, and how long each did not respond. In the stage Admission, a send waited for \
-                  `max_in_flight`, or a submitted message for earlier ones at a broker that had become slower.",
-        developer: "Give the producer its topics and call `start()`, so that the routes are cached before the first \
-                    send.",
+        meaning: "The timeout expired before the first attempt, usually during the route lookup. The error \
+                  then lists the name servers, and how long the client waited for each. In the Admission \
+                  stage, either a send was waiting for `max_in_flight`, or a submitted message was queued \
+                  behind earlier ones for a broker that had slowed down.",
+        developer: "Set the producer's `topics` and call `start()`, so that the routes are cached before \
+                    the first send.",
         operator: "Check the name servers. If `route_ms` is near `budget_ms`, they respond too slowly or not at all.",
     },
     CodeText {
         code: "RMQ-C03",
-        meaning: "All name servers that responded have no route for the topic, and no topic to inherit from.",
-        developer: "Check the name of the topic.",
+        meaning: "None of the name servers that responded has a route for the topic, or a default topic to \
+                  create it from.",
+        developer: "Check the topic name.",
         operator: "Create the topic; brokers in production should not create topics automatically. Check that the \
                    client uses the name servers of the right cluster, and that the brokers are registered there.",
     },
     CodeText {
         code: "RMQ-C04",
-        meaning: "The topic has a route, but no broker in it has both a master and a writable queue. The text has \
-                  the reason for each broker. In other calls than sends: the broker has no master, or is closed for reading.",
-        developer: "Nothing in the program.",
-        operator: "Check the reasons in the text: a master that is not running, a missing write permission (`perm`), \
-                   or the address that a broker registers (`brokerIP1`).",
+        meaning: "The topic has a route, but none of its brokers has both a master and a writable queue. \
+                  The error gives the reason for each broker. For operations other than sends, the broker \
+                  has no master or does not allow reading.",
+        developer: "The application cannot fix this.",
+        operator: "Check the reasons in the error: a master that is not running, a missing write permission \
+                   (`perm`), or the address that a broker registers (`brokerIP1`).",
     },
     CodeText {
         code: "RMQ-C05",
-        meaning: "No name server returned a usable response. The text lists each with its cause.",
+        meaning: "No name server returned a usable response. The error lists each name server and why it \
+                  failed.",
         developer: "Configure more than one name server.",
-        operator: "Check the listed name servers. Each cause has a code of its own on this page.",
+        operator: "Check the listed name servers. Each cause has its own error code.",
     },
     CodeText {
         code: "RMQ-C06",
         meaning: "The call named a queue that does not exist in the topic or is not writable.",
-        developer: "Take queues from a current route, or let the producer select the queue.",
+        developer: "Choose queues from an up-to-date route, or let the producer select the queue.",
         operator: "Check whether the topic now has fewer queues, or its broker lost its write permission.",
     },
     CodeText {
@@ -171,129 +182,143 @@ pub const CODES: [CodeText; 39] = [
     },
     CodeText {
         code: "RMQ-C08",
-        meaning: "The broker responded that the message is not stored, or that an error occurred. The text has the \
-                  broker's code and remark; the table of responses below explains them.",
-        developer: "`Refused`: the message is not stored. `Unknown`: it may be stored.",
-        operator: "Check the broker's log at that time. Busy or flow control: check its load. Not authorised: check \
-                   the access key and its permissions.",
+        meaning: "The broker refused the message or reported an error. The error includes the broker's \
+                  response code and remark, which the table of broker responses in errors.md explains.",
+        developer: "If the certainty is `Refused`, the message is not stored. If it is `Unknown`, it may be \
+                    stored.",
+        operator: "Check the broker's log for that time. If the broker is busy or applying flow control, \
+                   check its load. If the request was not authorised, check the access key and its \
+                   permissions.",
     },
     CodeText {
         code: "RMQ-C09",
-        meaning: "The broker responded that the message is stored, but the response has no valid queue or offset. In \
-                  other calls than sends: the response cannot be read.",
+        meaning: "The broker confirmed that it stored the message, but its response contains no valid queue \
+                  or offset. For operations other than sends, the response cannot be parsed.",
         developer: "Treat the message as stored. Sending it again stores it twice.",
-        operator: "Check what is between client and broker, and the broker's version. RocketMQ does not send such \
-                   responses.",
+        operator: "Check any proxy between the client and the broker, and the broker's version. RocketMQ \
+                   does not send such responses.",
     },
     CodeText {
         code: "RMQ-C10",
-        meaning: "The producer or consumer was shut down. A send ends so before its first attempt, or between two. A batch also ends so if its runtime does.",
-        developer: "Do not send after a shutdown, and flush submitted messages before their runtime ends.",
-        operator: "Nothing, if the program was being stopped. Otherwise check the program.",
+        meaning: "The producer or consumer was shut down. A send fails with this code before its first \
+                  attempt or between attempts. A batch also fails with it if its runtime shuts down.",
+        developer: "Do not send after a shutdown, and flush submitted messages before their runtime shuts \
+                    down.",
+        operator: "This is expected while the application is stopping. Otherwise, check the application.",
     },
     CodeText {
         code: "RMQ-C11",
         meaning: "`resolve_unknown` was called for a send without an `Unknown` attempt. No request was sent.",
         developer: "Call it only for errors with the certainty `Unknown`.",
-        operator: "Nothing.",
+        operator: "No action is needed.",
     },
     CodeText {
         code: "RMQ-C12",
-        meaning: "No broker that responded to `resolve_unknown` has the message, and some brokers did not respond. \
-                  The text lists them with their causes.",
+        meaning: "`resolve_unknown` did not find the message, but some brokers did not respond. The error \
+                  lists them and why they failed.",
         developer: "Call it again: a broker that did not respond may have the message.",
-        operator: "Check the listed brokers. Each cause has a code of its own on this page.",
+        operator: "Check the listed brokers. Each cause has its own error code.",
     },
     CodeText {
         code: "RMQ-C13",
-        meaning: "A broker has stored the message of `request`, and no reply came by the deadline.",
-        developer: "A consumer may have processed it. Send it again only if that does no harm. \
-                    `unexpected_replies` counts replies that came too late.",
-        operator: "Check that the consumers of the topic run, how far they are behind, and that they reply. A consumer \
-                   whose reply was refused has logged that.",
+        meaning: "A broker stored the message sent by `request`, but no reply arrived before the deadline.",
+        developer: "A consumer may have processed the request, so resend it only if that is harmless. \
+                    `unexpected_replies` counts replies that arrived too late.",
+        operator: "Check that the topic's consumers are running and replying, and check their lag. A \
+                   consumer logs any reply that the broker refuses.",
     },
     CodeText {
         code: "RMQ-C14",
-        meaning: "The reply to a `request` cannot be read. The source of the error says why.",
+        meaning: "The reply to a `request` cannot be decoded. The error's source says why.",
         developer: "The consumer has processed the request. Check how it compresses its replies.",
-        operator: "Check the version of the client that has replied.",
+        operator: "Check the version of the client that replied.",
     },
     CodeText {
         code: "RMQ-C15",
         meaning: "A client, producer or consumer cannot be built with these settings.",
-        developer: "Correct the setting that the text names: see [settings.md](settings.md).",
+        developer: "Correct the setting named in the error: see [settings.md](settings.md).",
         operator: "Check the configuration. No request was sent.",
     },
     CodeText {
         code: "RMQ-C16",
         meaning: "An argument is invalid: a group, an offset, a message id or a recall handle.",
         developer: "Correct the argument.",
-        operator: "Nothing, unless the group should exist.",
+        operator: "No action is needed, unless the group should exist.",
     },
     CodeText {
         code: "RMQ-C17",
-        meaning: "A queue does not have the offset at which a pull consumer would continue, and `invalid_offset` is \
+        meaning: "A pull consumer's next offset is out of range for its queue, and `invalid_offset` is \
                   `Fail`.",
-        developer: "Decide where to continue. The error has the offsets that the queue has.",
-        operator: "Check whether the group was behind for longer than the broker keeps messages, or the topic was \
-                   created again.",
+        developer: "Decide where to resume. The error includes the queue's valid offset range.",
+        operator: "Check whether the group lagged beyond the broker's retention period, or the topic was \
+                   recreated.",
     },
     CodeText {
         code: "RMQ-C18",
-        meaning: "A received message cannot be read. The source of the error says why.",
+        meaning: "A received message cannot be decoded. The error's source says why.",
         developer: "Record it in `on_unreadable`. Raise `max_body_bytes` if the body is too large.",
-        operator: "Check how its producer compresses, and the broker's store.",
+        operator: "Check the producer's compression settings and the broker's store.",
     },
     CodeText {
         code: "RMQ-C19",
-        meaning: "Not all brokers have confirmed that they created the topic, or running members have undone the reset of one queue.",
-        developer: "Repeat the call. The error lists the brokers that have the topic, and the failures of the others. Before a reset, stop the members.",
-        operator: "Check the listed brokers and the permissions of the access key.",
+        meaning: "Some brokers did not confirm that they created the topic, or running members undid the \
+                  reset of a single queue.",
+        developer: "Retry the call. The error lists the brokers that have the topic, and why the others \
+                    failed. Stop the members before retrying a reset.",
+        operator: "Check the listed brokers and the access key's permissions.",
     },
     CodeText {
         code: "RMQ-C20",
-        meaning: "An operation on offsets has failed for some or all queues.",
-        developer: "Iterate over the `OffsetResults` for the code of each queue, and repeat the call for those that have \
-                    failed.",
-        operator: "Many queues not started: the timeout is too short for their number. Otherwise check the listed \
-                   brokers.",
+        meaning: "An offset operation failed for some or all queues.",
+        developer: "Iterate over the `OffsetResults` to get each queue's error code, and retry the queues \
+                    that failed.",
+        operator: "If many queues were not started, the timeout is too short for that many queues. \
+                   Otherwise, check the listed brokers.",
     },
     CodeText {
         code: "RMQ-C21",
-        meaning: "Commits of transactions are unconfirmed, so their messages may never be delivered.",
-        developer: "Keep a producer of the group with a `transaction_checker` running.",
+        meaning: "Some transaction commits are unconfirmed, so their messages may never be delivered.",
+        developer: "Keep a producer with a `transaction_checker` running in the same group.",
         operator: "Check that the brokers are reachable, and look for the listed messages.",
     },
     CodeText {
         code: "RMQ-C22",
-        meaning: "The embedded broker cannot be started or changed as asked, or awaited messages have not arrived.",
-        developer: "Check the setting, topic or port that the text names.",
-        operator: "Nothing: it serves tests and demos.",
+        meaning: "The embedded broker could not be started or changed as requested, or a wait for messages \
+                  timed out.",
+        developer: "Check the setting, topic or port named in the error.",
+        operator: "No action is needed. The embedded broker is only for tests and demos.",
     },
     CodeText {
         code: "RMQ-C23",
-        meaning: "A message was not sent, because it would overtake a submitted message with the same sharding key that \
-                  has failed. While 65,536 keys of a topic are paused, this applies to all of its keys.",
-        developer: "Call `resume_key`, and submit the failed messages (`SendError::message`) again in their order. `paused_keys` lists the keys. If the first failure is \
-                    `Unknown`, wait for its `late_outcome` before.",
-        operator: "Find the failure of a send to this topic just before. The key stays paused until the program resumes it.",
+        meaning: "The message's sharding key is paused: an earlier submitted message with that key failed, \
+                  and this one would overtake it. It was not sent. While 65,536 of a topic's keys are \
+                  paused, all of its keys count as paused.",
+        developer: "Call `resume_key`, and resubmit the failed messages (`SendError::message`) in their \
+                    original order. `paused_keys` lists the keys. If the first failure is `Unknown`, wait \
+                    for its `late_outcome` first.",
+        operator: "Find the preceding send failure for this topic. The key stays paused until the \
+                   application resumes it.",
     },
     CodeText {
         code: "RMQ-C24",
         meaning: "The server lacks a feature that the operation needs. Nothing was sent.",
-        developer: "Use what the text names instead. A repetition fails in the same way.",
-        operator: "Upgrade to the version that the text names. `rmq doctor` lists what each broker lacks.",
+        developer: "Use the alternative that the error suggests. A retry would fail in the same way.",
+        operator: "Upgrade to the version named in the error. `rmq doctor` lists the features that each \
+                   broker lacks.",
     },
     CodeText {
         code: "RMQ-C25",
-        meaning: "A queue of a member waits for `choose_start` or `before_release`, which has failed or takes long. The other queues go on.",
-        developer: "Read the function's error in the text. The member calls it again by itself.",
+        meaning: "One of a group member's queues is stalled because its `choose_start` or `before_release` \
+                  hook failed or is slow. The other queues are unaffected.",
+        developer: "Read the hook's error, which is included. The consumer retries the hook automatically.",
         operator: "Check the database in which the service keeps its offsets.",
     },
     CodeText {
         code: "RMQ-C26",
-        meaning: "A further attempt of a send ran beside an earlier one, which ended first. No send fails with this code.",
-        developer: "Nothing. Unless this attempt is `NotSent`, consumers may get the message twice, with the same id.",
-        operator: "The broker of the earlier attempt was slow. Look at its load if this recurs.",
+        meaning: "A hedged attempt was abandoned because an earlier attempt of the same send completed \
+                  first. This code appears only on attempts: a send never fails with it.",
+        developer: "No action is needed. Unless this attempt is `NotSent`, consumers may receive the \
+                    message twice, with the same id.",
+        operator: "The earlier attempt's broker was slow. Check its load if this recurs.",
     },
 ];

@@ -132,12 +132,12 @@ fn sentence(failure: &Failure) -> String {
 
 const fn activity(stage: Stage) -> &'static str {
     match stage {
-        Stage::Route => "was checked and routed",
-        Stage::Admission => "asked for room under the limits of the client",
+        Stage::Route => "was being validated and routed",
+        Stage::Admission => "asked for capacity under the client's limits",
         Stage::Connect => "waited for a connection",
         Stage::Signing => "was signed",
         Stage::BeforeWrite => "was queued for the socket",
-        Stage::Writing => "was written to the socket",
+        Stage::Writing => "was being written to the socket",
         Stage::AwaitingResponse => "waited for the response",
     }
 }
@@ -152,8 +152,8 @@ fn outcome(example: &Failure, unknown: u64, count: u64) -> String {
         _ if example.certainty.is_none() => "The text does not say what the peer may have done.".to_owned(),
         (_, true, 0) => "Not stored: sending again makes no duplicate.".to_owned(),
         (_, true, _) => format!("May be stored{share}: sending again can make a duplicate."),
-        (_, false, 0) => "Not carried out. The request was no send.".to_owned(),
-        (_, false, _) => format!("May have been carried out{share}. The request was no send."),
+        (_, false, 0) => "Not carried out. The request was not a send.".to_owned(),
+        (_, false, _) => format!("May have been carried out{share}. The request was not a send."),
     }
 }
 

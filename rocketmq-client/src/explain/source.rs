@@ -93,7 +93,9 @@ fn decompressed(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
         [b'P', b'K', 3, 4] => "zip",
         _ => return Ok(reader),
     };
-    Err(io::Error::other(format!("it is compressed with {format}: unpack it to standard input")))
+    Err(io::Error::other(format!(
+        "it is compressed with {format}: decompress it and pipe it to standard input"
+    )))
 }
 
 fn decoded(reader: Box<dyn Read>) -> io::Result<Box<dyn BufRead>> {

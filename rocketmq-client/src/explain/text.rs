@@ -29,7 +29,7 @@ pub(super) fn report(analysis: &Analysis) -> String {
     }));
     if findings.len() < all.len() {
         parts.push(format!(
-            "These are the {} largest findings; --output json and --html have all.\n",
+            "These are the {} largest findings; --output json and --html list them all.\n",
             findings.len()
         ));
     }
@@ -85,9 +85,7 @@ fn related(finding: &Finding<'_>, remedy: &str) -> String {
 /// The warning that the report is incomplete, if it is.
 pub(super) fn unreadable(summary: &LogSummary) -> Option<String> {
     let (lines, first) = (counted(summary.unreadable_lines, "line"), summary.first_unreadable.as_ref()?);
-    Some(format!(
-        "{lines} cannot be read, and may have failures that this report lacks. The first is {first}."
-    ))
+    Some(format!("{lines} cannot be read, so this report may be missing failures. The first is {first}."))
 }
 
 pub(super) fn code(code: &CodeExplanation) -> String {
@@ -118,8 +116,11 @@ fn details(group: &Explanation<'_>) -> String {
     text += &paragraph(if *count == 1 { "What" } else { "Example" }, &group.example);
     text += &when(group.first.clone(), group.last.clone());
     if *in_request_lines > 0 && *in_error_texts > 0 {
-        let both = format!("{in_request_lines} in lines of the client and {in_error_texts} in error texts");
-        text += &paragraph("Count", &format!("{both}, taken to be the same failures."));
+        let both = format!(
+            "{in_request_lines} in the client's log lines and {in_error_texts} in error \
+                            messages"
+        );
+        text += &paragraph("Count", &format!("{both}, assumed to be the same failures."));
     }
     text += &labelled(if *count == 1 { "Time" } else { "Mean time" }, bars(&group.stages_ms));
     text += &paragraph("Outcome", &group.outcome);
@@ -181,5 +182,5 @@ const BAR_COLUMNS: usize = 40;
 /// With its label, a line fits a terminal of 100 columns.
 const TEXT_COLUMNS: usize = 86;
 const NO_FAILURE: &str = "\
-No failure found, and no warning of the client. That is also so if the log lacks the level WARN for
-the targets that begin with rocketmq.";
+No failure found, and no warning from the client. If you expected some, check that the WARN level is
+enabled for the log targets that begin with rocketmq.";

@@ -12,7 +12,7 @@ pub(super) type WarningKind = (&'static str, Party, &'static str);
 pub(super) const OTHER: WarningKind = (
     "other warnings of the client",
     Unknown,
-    "Use the rmq of the client's version, which knows each of its warnings.",
+    "Use the same version of rmq as the client, so that it recognises every warning.",
 );
 
 pub(super) const WARNING_KINDS: &[WarningKind] = &[
@@ -20,33 +20,37 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         FALLS_BEHIND,
         Application,
-        "The line has the cause and its remedy. `rmq group describe --group GROUP --watch` shows whether that helps.",
+        "The log line gives the cause and a remedy. `rmq group describe --group GROUP --watch` shows \
+         whether the remedy helps.",
     ),
     (
         HANDLER_FAILED,
         Application,
-        "Repair what the error names. `rmq message get --topic TOPIC --id ID` prints the message, and `rmq dlq list --group GROUP` those that have used up their attempts.",
+        "Fix the cause of the error. `rmq message get --topic TOPIC --id ID` prints the message, and `rmq \
+         dlq list --group GROUP` lists the messages that have used up their attempts.",
     ),
     ("a message is delivered again after its invisible time", BrokerOrNetwork, UNCONFIRMED),
     (
         "a message is delivered again",
         Application,
-        "Settle each delivery: one that is dropped counts as failed.",
+        "Ack or otherwise settle every delivery: a dropped delivery counts as failed.",
     ),
     (
         "a message was moved to the dead letters",
         Application,
-        "Repair the handler. Then `rmq dlq resend --group GROUP --mode group` delivers them again; a POP consumer needs --mode pop.",
+        "Fix the handler, then redeliver the messages with `rmq dlq resend --group GROUP --mode group`; a \
+         POP consumer needs --mode pop.",
     ),
     (
         "a broadcast message was given up",
         Application,
-        "No member gets it again by itself. `rmq message get --topic TOPIC --id ID` prints it.",
+        "The message is not redelivered automatically. `rmq message get --topic TOPIC --id ID` prints it.",
     ),
     (
         "a message is not finished and holds the offset of its queue",
         Application,
-        "Find out what its handler waits for, and set process_timeout. `rmq group describe --group GROUP` says whether one message hangs or all do, with the remedy.",
+        "Find out what the handler is waiting for, and set process_timeout. `rmq group describe --group \
+         GROUP` shows whether one message hangs or all do, and suggests a remedy.",
     ),
     (
         "a message was dropped without an ack and holds the offset of its queue",
@@ -61,7 +65,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "keys are stuck",
         Application,
-        "Look for a handler that hangs or keeps failing at that offset. The other keys go on.",
+        "Look for a handler that hangs or keeps failing at that offset. The other keys are unaffected.",
     ),
     ("a message cannot be read again", Broker, OPTIONAL),
     (
@@ -72,13 +76,13 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "a queue waits for a function of the application",
         Application,
-        "Repair choose_start or before_release. The queue goes on when it succeeds.",
+        "Fix choose_start or before_release. The queue resumes once the hook succeeds.",
     ),
-    (RUN_ENDED, Unknown, "Correct what the error names, and start the consumer again."),
+    (RUN_ENDED, Unknown, "Fix the cause of the error, and start the consumer again."),
     (
         "a runtime has ended before acks were confirmed",
         Application,
-        "Await `shutdown` before `main` returns, also after an error.",
+        "Await `shutdown` before `main` returns, even after an error.",
     ),
     ("a function of the application has panicked", Application, PANIC),
     ("the function for unreadable messages has panicked", Application, PANIC),
@@ -89,7 +93,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "the invisible time of a message was not extended",
         BrokerOrNetwork,
-        "Another member may get the message, too. If it is frequent, raise invisible_time.",
+        "Another consumer may also receive the message. If this happens often, raise invisible_time.",
     ),
     (
         "the invisible time of buffered messages has ended",
@@ -100,10 +104,14 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "a dead letter was not acked",
         BrokerOrNetwork,
-        "The dead letters may have the message twice. Look at the failures of its broker in this report.",
+        "The dead-letter queue may contain the message twice. See its broker's failures in this report.",
     ),
     ("a message was not moved to the dead letters", Broker, DOCTOR),
-    ("retries cannot be acked", Broker, "Grant the right that the line names (docs/reference/acl.md)."),
+    (
+        "retries cannot be acked",
+        Broker,
+        "Grant the permission named in the log line (docs/reference/acl.md).",
+    ),
     ("the topic stores batches as one record", Application, "Use a GroupConsumer for this topic."),
     (
         "a message of a batch record was not copied",
@@ -114,39 +122,46 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "a consumer continues at another offset of a queue",
         Broker,
-        "Nothing is needed after a reset. The other causes are in docs/reference/consumer.md: `deleted` means that messages have expired unread.",
+        "This is expected after a reset. docs/reference/consumer.md explains the other causes: `deleted` \
+         means that messages have expired unread.",
     ),
     (
         "a start passes stored messages",
         Application,
-        "If the group needs them, run `rmq group reset --group GROUP --topic TOPIC --to earliest`.",
+        "If the group needs the skipped messages, run `rmq group reset --group GROUP --topic TOPIC --to \
+         earliest`.",
     ),
     (
         "it is not known whether the group is new",
         Broker,
-        "Old messages may be delivered. Repair the broker that the error names.",
+        "Old messages may be delivered. Fix the broker named in the error.",
     ),
     (
         "a consumer receives no more messages of a queue",
         Application,
-        "Seek to an offset that the queue has, or choose another invalid_offset.",
+        "Seek to an offset within the queue's range, or change invalid_offset.",
     ),
     ("the broker has gone back to an earlier commit", Broker, RESET),
     ("another consumer may have committed an earlier offset", Application, RESET),
     ("the broker has a later offset", Application, RESET),
     ("a reset of offsets cannot be read", Broker, "Stop the members, reset again, and start them."),
     ("a reset that a member has missed was not repeated", Broker, "Run the reset again."),
-    ("a queue was removed", Broker, "Add the queue again until its messages are consumed."),
+    ("a queue was removed", Broker, "Restore the queue until its messages are consumed."),
     (
         "the file has offsets for brokers that are not in the route",
         Application,
         "Check that the offsets file belongs to this cluster. If brokers were renamed, edit it.",
     ),
-    ("the offsets cannot be written", Client, "Give the file space on its disk, and the right to write it."),
+    (
+        "the offsets cannot be written",
+        Client,
+        "Free up disk space for the offsets file, and check that it is writable.",
+    ),
     (
         OFFSETS_FAILED,
         BrokerOrNetwork,
-        "The line counts the queues by how far they got. Run `rmq doctor --topic TOPIC --group GROUP`, which checks the servers and the rights.",
+        "The log line counts the queues by the stage they reached. Run `rmq doctor --topic TOPIC --group \
+         GROUP` to check the servers and permissions.",
     ),
     (
         "a read has had no response",
@@ -157,39 +172,40 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "the group has more members than the topic has queues",
         Application,
-        "Nothing is needed during a deployment. Otherwise add queues, or run fewer members.",
+        "This is expected during a deployment. Otherwise add queues, or run fewer members.",
     ),
     (
         "a queue is released before its messages are finished",
         Application,
-        "Raise handover_timeout or the bound of the shutdown, or make the handler faster.",
+        "Raise handover_timeout or the shutdown timeout, or make the handler faster.",
     ),
     (
         "queues are released without their last commit",
         BrokerOrNetwork,
-        "Raise the bound of the shutdown, and look at the failures of that broker in this report.",
+        "Raise the shutdown timeout, and see that broker's failures in this report.",
     ),
     ("a paused queue is released", Application, "Resume the queue before a deployment."),
     (
         "a queue is released although before_release has not succeeded",
         Application,
-        "Repair the hook, and check what it should have written.",
+        "Fix the hook, and check the data that it should have written.",
     ),
     (
         "a member has lost a queue",
         Unknown,
-        "Look for a stall of the process or the link: the member could not renew its lock.",
+        "The member could not renew its lock. Look for a stalled process or a network outage.",
     ),
     (
         "another member has not released a queue",
         Application,
-        "Nothing is needed after a crash. If it lasts, `rmq doctor --topic TOPIC --group GROUP` names the queues that are locked.",
+        "This is expected after a crash. If it persists, `rmq doctor --topic TOPIC --group GROUP` lists the \
+         locked queues.",
     ),
     ("queues cannot be locked or unlocked", Broker, DOCTOR),
     (
         "a member was missing from the list of its group",
         BrokerOrNetwork,
-        "Nothing is needed after a restart of that broker. Otherwise look for lost connections.",
+        "This is expected after that broker restarts. Otherwise look for lost connections.",
     ),
     (
         "another member of the group differs from this one",
@@ -199,12 +215,12 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "other members of the group divide its queues",
         Application,
-        "Use a GroupConsumer, or a group of its own.",
+        "Use a GroupConsumer, or give this consumer its own group.",
     ),
     (
         "the group is set to POP, and this member pulls",
         Application,
-        "Use a PopConsumer, or set the mode of the group to PULL.",
+        "Use a PopConsumer, or set the group's mode to PULL.",
     ),
     ("an operator's message is refused", Application, "Send the message again to its topic instead."),
     ("a member cannot be compared with the others", Broker, OPTIONAL),
@@ -214,7 +230,9 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "a broker has left the route with unread messages",
         Broker,
-        "No other broker has them, so start it with its store. With the cause `unlisted` it still runs, and has to register again. `rmq doctor --group GROUP` shows whether it is still missing.",
+        "No other broker has these messages, so restart the broker with its data intact. If the cause is \
+         `unlisted`, it is still running and needs to register again. `rmq doctor --group GROUP` shows \
+         whether it is still missing.",
     ),
     (
         "a consumer gets no route of its topic",
@@ -222,7 +240,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
         "Create the topic, or correct the name servers. `rmq doctor --topic TOPIC` checks each of them.",
     ),
     ("a replica delivers no messages", Broker, "Repair the replica. The master serves the queue meanwhile."),
-    ("the proxy seems to drop responses", Broker, "Start the proxy with the options that the line names."),
+    ("the proxy seems to drop responses", Broker, "Start the proxy with the options named in the log line."),
     ("offsets are not copied to a replica", Broker, OPTIONAL),
     ("a replica does not tell where its queues end", Broker, OPTIONAL),
     ("the broker does not search by time", Broker, OPTIONAL),
@@ -253,17 +271,18 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "a broker stores messages without flushing them in time",
         Broker,
-        "Check the disk of that broker: its latest messages are lost if its machine fails.",
+        "Check that broker's disk: its most recent messages will be lost if its host fails.",
     ),
     (
         "sharding keys move to other queues",
         Broker,
-        "Check whether messages of a key were processed out of order from that time on. The keys move back when the route does. `rmq doctor --topic TOPIC` compares the name servers.",
+        "Check whether messages with the same key have been processed out of order since then. The keys \
+         move back when the route is restored. `rmq doctor --topic TOPIC` compares the name servers.",
     ),
     (
         "no broker can ask the transaction checker before the first send",
         Application,
-        "Set `topics` of the producer.",
+        "Set the producer's `topics`.",
     ),
     ("a transaction is undecided", Application, CHECKER),
     ("too many commits are unconfirmed", BrokerOrNetwork, CHECKER),
@@ -272,7 +291,8 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "the answer to a transaction check was refused",
         Broker,
-        "Remove the cause that the error names before the broker's last check. The answer needs the right to send to the topic.",
+        "Fix the cause of the error before the broker's final check. Responding to a check requires \
+         permission to send to the topic.",
     ),
     ("the transaction check of a broker cannot be read", Broker, STRANGE_PEER),
     ("a reply cannot be read", Broker, STRANGE_PEER),
@@ -282,7 +302,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
         Application,
         "Set max_message_size to the broker's maxMessageSize.",
     ),
-    ("brokers ignore this property in a batch", Application, "Send such messages singly."),
+    ("brokers ignore this property in a batch", Application, "Send such messages individually."),
     ("consumers may lose compressed messages", Broker, "Compress with zlib until the brokers are upgraded."),
     ("the broker ignores priorities", Broker, OLD_BROKER),
     (
@@ -300,19 +320,23 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "the list of name servers was not fetched",
         NameServerOrNetwork,
-        "Repair the server of namesrv_url. The last list is used meanwhile.",
+        "Fix the server behind namesrv_url. The last known list is used meanwhile.",
     ),
     ("the translation of an address panicked", Application, PANIC),
-    ("a broker has refused a notice", Broker, "Correct the keys or the rights (docs/reference/acl.md)."),
+    (
+        "a broker has refused a notice",
+        Broker,
+        "Correct the credentials or permissions (docs/reference/acl.md).",
+    ),
     ("a listing may be incomplete", NameServerOrNetwork, "`rmq doctor` checks each name server."),
-    ("queues were closed for reading", Application, "Add them again until their messages are consumed."),
+    ("queues were closed for reading", Application, "Restore the queues until their messages are consumed."),
     ("the offsets of a deleted group stay", Broker, OLD_BROKER),
     ("offsets by time are not exact", Broker, OLD_BROKER),
     // Connections.
     ("unsolicited response", BrokerOrNetwork, UNSOLICITED),
     ("more unsolicited responses", BrokerOrNetwork, UNSOLICITED),
     ("response for a foreign owner", Client, BUG),
-    ("the system refuses a socket option", Client, "Remove that option from the settings of the transport."),
+    ("the system refuses a socket option", Client, "Remove that option from the transport settings."),
     ("TLS certificates cannot be read within a second", Client, "Move the files to a local disk."),
     (
         "changed TLS certificates cannot be used",
@@ -331,13 +355,13 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     ),
     ("the handler of a peer's request panicked", Application, PANIC),
     // The listening side, as in the embedded broker.
-    ("accepting failed", Client, "Raise the limit of open files."),
+    ("accepting failed", Client, "Raise the limit on open files."),
     (
         "malformed frame, closed the connection",
         Unknown,
         "Check which program connects from that address, and whether it expects TLS.",
     ),
-    ("no response fits the limits", Application, "Raise max_frame_bytes of the server."),
+    ("no response fits the limits", Application, "Raise the server's max_frame_bytes."),
     ("the task of a connection panicked", Client, BUG),
     ("a handler panicked", Application, PANIC),
     ("the handler panicked at the start or end of a connection", Application, PANIC),
@@ -375,16 +399,19 @@ pub(super) const OFFSETS_FAILED: &str = "offsets failed";
 pub(super) const RUN_ENDED: &str = "a run has ended, and processes no more messages";
 pub(super) const UNHEALTHY: &str = "a broker is unhealthy";
 
-const DOCTOR: &str = "Run `rmq doctor --topic TOPIC --group GROUP`, which checks the servers and the rights.";
-const OPTIONAL: &str = "Remove the cause that the error names, or accept the effect. The consumer goes on.";
-const BUG: &str = "Report it as a bug of this client, with the log around the line.";
-const PANIC: &str = "Repair that function. The panic hook has written where it has panicked.";
+const DOCTOR: &str = "Run `rmq doctor --topic TOPIC --group GROUP` to check the servers and permissions.";
+const OPTIONAL: &str = "Fix the cause of the error, or accept its effect. The consumer keeps running.";
+const BUG: &str = "Report this as a bug in the client, and include the surrounding log lines.";
+const PANIC: &str = "Fix that function. The panic message shows where it panicked.";
 const OLD_BROKER: &str =
     "Upgrade the broker, or see what works without that feature in docs/reference/compatibility.md.";
-const STRANGE_PEER: &str = "Check what is listening at that address, and its version. If it is a broker of Apache, report it as a bug.";
-const RESET: &str = "If you have just reset the group with mqadmin, repeat that with `rmq group reset --group GROUP --topic TOPIC --to TIME`. Otherwise nothing is needed.";
-const CHECKER: &str = "Keep a producer of the group with a transaction checker running. `rmq doctor --topic TOPIC --producer-group GROUP` checks that.";
+const STRANGE_PEER: &str = "Check what is listening at that address, and its version. If it is an Apache \
+                            broker, report this as a bug.";
+const RESET: &str = "If you have just reset the group with mqadmin, reset it again with `rmq group reset \
+                     --group GROUP --topic TOPIC --to TIME`. Otherwise no action is needed.";
+const CHECKER: &str = "Keep a producer with a transaction checker running in the group. Verify this with \
+                       `rmq doctor --topic TOPIC --producer-group GROUP`.";
 const UNCONFIRMED: &str =
-    "The message comes again. If it is frequent, look at the failures of its broker in this report.";
+    "The message is redelivered. If this happens often, see its broker's failures in this report.";
 const UNSOLICITED: &str =
-    "Nothing is needed after timeouts. Otherwise a proxy has answered with an id of its own.";
+    "This is expected after timeouts. Otherwise a proxy has responded with its own request id.";

@@ -34,7 +34,7 @@ async fn standard_error_says_what_each_address_is_for() {
     broker.wait_for_stderr(&format!("rmq produce --namesrv {address} --topic demo")).await;
     broker.wait_for_stderr("broker-0 listens on 127.0.0.1:").await;
     broker.wait_for_stderr("broker-1 listens on 127.0.0.1:").await;
-    broker.wait_for_stderr("Ctrl-C ends them").await;
+    broker.wait_for_stderr("press Ctrl-C to stop").await;
     broker.signal("INT").await;
     assert_eq!(broker.end().await, (Some(0), String::new()));
 }

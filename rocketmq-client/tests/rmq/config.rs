@@ -244,7 +244,10 @@ async fn a_secret_in_place_of_a_path_is_not_printed() {
             let line = format!("topic list -n {closed} {more} {option}");
             let ended =
                 ProcessOutput::from(command(line.split_whitespace().chain([secret])).output().await.unwrap());
-            assert!(ended.code == Some(2) && ended.err.contains(&format!("file of {option}")), "{ended:?}");
+            assert!(
+                ended.code == Some(2) && ended.err.contains(&format!("file given to {option}")),
+                "{ended:?}"
+            );
             assert!(!ended.err.contains("31337"), "{ended:?}");
         }
     }

@@ -104,7 +104,7 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
         "other_lines": 1, "unreadable_lines": 3, "first_unreadable": "line 4 of standard input",
         "warnings": [{
             "warning": "a queue was removed", "count": 1, "first": null, "last": null, "sample": "a queue was removed",
-            "next": "Add the queue again until its messages are consumed.",
+            "next": "Restore the queue until its messages are consumed.",
             "party": "broker", "parties": ["broker"], "group": null, "broker": null, "cause": null, "lag": null,
         }],
         "findings": [
@@ -220,7 +220,7 @@ async fn a_code_is_explained_and_bad_input_is_named() {
     );
     assert!(rmq("explain").await.out.contains("No failure found, and no warning"));
     for (line, text) in [
-        ("explain RMQ-T99", "is no code"),
+        ("explain RMQ-T99", "is not an error code"),
         ("explain missing.log", "missing.log cannot be read"),
         ("explain .", "is a directory"),
         ("explain - --html app.log", "has to end with .html"),

@@ -27,7 +27,7 @@ async fn warnings_are_grouped_with_count_sample_and_next_step_and_are_never_no_f
     for part in [
         "the handler has failed (no stock): 176 warnings\n  Party      the application\n",
         "  Sample     the handler has failed offset=7 error=no stock folded=175\n",
-        "2026-12-01T10:00:01.000Z to 2026-12-01T10:00:03.000Z\n  Next       Repair what the error names.",
+        "2026-12-01T10:00:01.000Z to 2026-12-01T10:00:03.000Z\n  Next       Fix the cause of the error.",
         "other warnings of the client: 1 warning\n",
         "1 unrelated, 0 unreadable",
     ] {
@@ -49,7 +49,7 @@ async fn the_party_and_the_step_fit_the_error() {
     let optional = "the broker does not search by time: so what group=g queue=t@a:0 error=a a:1";
     let behind = "a consumer falls behind group=g cause=\"broker\" remedy=";
     for (line, party, step) in [
-        (format!("{optional} silent for 5000 ms"), "broker", "The request has timed out."),
+        (format!("{optional} silent for 5000 ms"), "broker", "The request timed out."),
         (
             format!("{optional} answered 16: User:bob has no permission to access Topic:t"),
             "broker",
@@ -67,7 +67,7 @@ async fn the_party_and_the_step_fit_the_error() {
         ),
         ("the handler has failed, group: \"g\", error: no stock".into(), "application", "list --group g`"),
         (format!("{behind}\"Run `rmq cluster`.\""), "broker", "Run `rmq cluster`."),
-        (format!("{behind}\"Run `rmq cluster; reboot`.\""), "broker", "The line has the cause"),
+        (format!("{behind}\"Run `rmq cluster; reboot`.\""), "broker", "The log line gives the cause"),
     ] {
         let summary = summary_of(&format!("WARN rocketmq_client: {line}\n")).await;
         assert_eq!(summary["findings"][0]["party"], party, "{summary}");

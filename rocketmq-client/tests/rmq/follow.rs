@@ -48,7 +48,7 @@ async fn it_goes_on_after_a_failure_of_its_broker_and_leaves_nothing_out() {
     assert_eq!(reader.event().await["body"], "first");
     broker.set_faults(FaultSite::Broker(0), ["code=11,answer=16:no".parse().unwrap()]).unwrap();
     rmq(&format!("produce {connection} --body second")).await;
-    reader.wait_for_stderr("is asked again").await;
+    reader.wait_for_stderr("warning: retrying").await;
     broker.set_faults(FaultSite::Broker(0), []).unwrap();
     assert_eq!(reader.event().await["body"], "second");
     assert_eq!(reader.end().await.0, Some(0));

@@ -37,7 +37,7 @@ async fn a_time_without_a_zone_is_local_and_its_instant_is_echoed() {
     for (zone, time, reason) in [
         ("CET-1CEST,M3.5.0,M10.5.0/3", "2026-03-29 02:30", "skips or repeats"),
         ("CET-1CEST,M3.5.0,M10.5.0/3", "2026-10-25 02:30", "skips or repeats"),
-        ("Asia/Nowhere", "2026-12-01", "TZ names no known time zone"),
+        ("Asia/Nowhere", "2026-12-01", "TZ variable is not a known time zone"),
     ] {
         let ended = offsets_at(&broker, zone, time).await;
         assert!(ended.code == Some(2) && ended.err.contains(reason), "{time}: {ended:?}");

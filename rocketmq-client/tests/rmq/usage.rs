@@ -21,7 +21,7 @@ async fn invalid_arguments_give_code_2_and_the_reason() {
         ("produce --namesrv https://a:1 --topic t", "it has a scheme; write host and port alone"),
         ("produce --embedded --instance-name a@b", "instance_name must have"),
         ("produce --namesrv a:1|b:2 --topic t", "it holds |; several addresses are separated by ; or ,"),
-        ("produce --namesrv ; --topic t", "it has no address"),
+        ("produce --namesrv ; --topic t", "no address given"),
         ("produce --embedded --count 0", "--count"),
         ("produce --embedded --size 4194305", "--size"),
         ("produce --embedded --size 1 --body x", "cannot be used with"),
@@ -34,7 +34,7 @@ async fn invalid_arguments_give_code_2_and_the_reason() {
         ("produce --embedded --access-key me", "--secret-key-file or RMQ_SECRET_KEY"),
         (
             "produce --embedded --access-key me --secret-key-file /does/not/exist",
-            "the file of --secret-key-file cannot be read",
+            "the file given to --secret-key-file cannot be read",
         ),
         ("produce --embedded --secret-key x", "unexpected argument"),
         (
@@ -65,8 +65,8 @@ async fn invalid_arguments_about_messages_give_code_2_and_the_reason() {
         ("produce --embedded --tag \u{1}", "the tag holds a separator"),
         ("produce --embedded --property colour", "the value is missing"),
         ("produce --embedded --property KEYS=a", "KEYS"),
-        ("produce --embedded --queue a", "the number of the queue is missing"),
-        ("produce --embedded --queue broker-0:x", "the number of the queue is not a number"),
+        ("produce --embedded --queue a", "the queue id is missing"),
+        ("produce --embedded --queue broker-0:x", "the queue id is not a number"),
         ("produce --embedded --transaction commit --delay 5", "cannot be used with"),
     ] {
         assert_refused(line, reason).await;
@@ -132,7 +132,7 @@ async fn quoted_arguments_are_escaped_and_a_key_with_a_blank_is_invalid() {
 #[tokio::test]
 async fn an_invalid_secret_key_is_refused_without_being_shown() {
     for (name, secret, reason) in
-        [("empty", &b"\n"[..], "the secret key is empty"), ("binary", b"hush\xff", "does not hold UTF-8")]
+        [("empty", &b"\n"[..], "the secret key is empty"), ("binary", b"hush\xff", "is not valid UTF-8")]
     {
         let folder = tempdir().expect("a temporary folder");
         let path = file_in(&folder, name);
@@ -175,7 +175,7 @@ async fn help_and_version_succeed() {
 async fn a_bare_number_is_said_to_lack_the_other_half() {
     for (line, reason) in [
         ("topic list -n 9876", "the host is missing"),
-        ("produce --embedded --queue 1", "the name of the broker is missing"),
+        ("produce --embedded --queue 1", "the broker name is missing"),
     ] {
         let ended = rmq(line).await;
         assert!(ended.code == Some(2) && ended.err.contains(reason), "{ended:?}");

@@ -83,7 +83,7 @@ impl Interrupts {
 }
 
 fn no_handler(error: io::Error) -> CommandError {
-    CommandError::failed(format_args!("no signal handler: {error}"))
+    CommandError::failed(format_args!("the signal handler cannot be installed: {error}"))
 }
 
 /// The exit code that shells report for a process that an interrupt ended.

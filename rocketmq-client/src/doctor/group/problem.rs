@@ -13,14 +13,14 @@ pub(super) struct Problem {
 pub(super) const DISAGREE: Problem = Problem {
     step: "members",
     name: "members-disagree",
-    summary: "messages may be skipped or wait, because the members differ",
+    summary: "the members' settings differ, so messages may be skipped or delayed",
     remedy: "Give all members the same topics, filters and mode, or give each application its own group.",
 };
 pub(super) const NOT_SUBSCRIBED: Problem = Problem {
     step: "members",
     name: "not-subscribed",
     summary: "the members subscribe only to other topics",
-    remedy: "Check the topic, the group and the namespace in the settings of the consumers.",
+    remedy: "Check the topic, group and namespace in the consumers' settings.",
 };
 pub(super) const DISABLED: Problem = Problem {
     step: "members",
@@ -31,19 +31,20 @@ pub(super) const DISABLED: Problem = Problem {
 pub(super) const RETRY_QUEUES: Problem = Problem {
     step: "members",
     name: "retry-queues",
-    summary: "messages that Java's consumers send back to these brokers may never come again",
-    remedy: "Run `rmq group create --group GROUP --update --retry-queues N`. N is its retryQueueNums, or 1 in place of 0. \
-             That enlarges the retry topic, and the retries that wait in its new queues are delivered.",
+    summary: "messages that Java consumers send back to these brokers may never be redelivered",
+    remedy: "Run `rmq group create --group GROUP --update --retry-queues N`, where N is the group's \
+             retryQueueNums, or 1 if that is 0. This enlarges the retry topic, so that retries waiting in \
+             the added queues are delivered.",
 };
 pub(super) const NO_MEMBERS: Problem = Problem {
     step: "members",
     name: "no-members",
-    summary: "messages wait, and nobody consumes them",
+    summary: "messages are waiting, and nobody is consuming them",
     remedy: NO_MEMBERS_REMEDY,
 };
 /// What to do about a group that has waiting messages and no members.
 pub const NO_MEMBERS_REMEDY: &str =
-    "Start the consumers. If they run, check their group, namespace and name servers.";
+    "Start the consumers. If they are running, check their group, namespace and name servers.";
 pub(super) const STRANDED: Problem = Problem {
     step: "members",
     name: "stranded-retries",
@@ -56,7 +57,7 @@ pub const STRANDED_REMEDY: &str =
 pub(super) const MISSING: Problem = Problem {
     step: "group",
     name: "missing-broker",
-    summary: "the lag lacks messages that cannot be read",
+    summary: "the lag excludes messages that cannot be read",
     remedy: MISSING_BROKER,
 };
 pub(super) const UNOWNED: Problem = Problem {
@@ -74,10 +75,10 @@ pub(super) const SHARED: Problem = Problem {
 pub(super) const STUCK: Problem = Problem {
     step: "offsets",
     name: "stuck-offsets",
-    summary: "messages wait, and these offsets do not move",
-    remedy: "Look for a handler that hangs, fails again and again, or does not ack. \
-             `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET` prints the first of these messages. With \
-             process_timeout and max_attempts it becomes a dead letter.",
+    summary: "messages are waiting, but these offsets are not advancing",
+    remedy: "Look for a handler that hangs, keeps failing, or does not ack. `rmq message get --topic TOPIC \
+             --broker BROKER --queue QUEUE --offset OFFSET` prints the first waiting message. Set \
+             process_timeout and max_attempts to move such a message to the dead-letter queue.",
 };
 pub(super) const GROWING: Problem = Problem {
     step: "offsets",
@@ -94,29 +95,32 @@ pub(super) const FAILING: Problem = Problem {
 pub(super) const RESTARTING: Problem = Problem {
     step: "offsets",
     name: "stuck-offsets",
-    summary: "members have restarted, left or joined, and these offsets do not move",
-    remedy: "Read why the member has ended. The message at the offset may kill its process, for example by its size: \
-             `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET` prints it. If it does, skip it with \
-             `rmq group reset --group GROUP --topic TOPIC --broker BROKER --queue QUEUE --offset NEXT`.",
+    summary: "members have restarted, left or joined, and these offsets are not advancing",
+    remedy: "Find out why the member exited. The message at this offset may be crashing it, for example \
+             because of its size: `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset \
+             OFFSET` prints it. If so, skip it with `rmq group reset --group GROUP --topic TOPIC --broker \
+             BROKER --queue QUEUE --offset NEXT`.",
 };
 pub(super) const SILENT: Problem = Problem {
     step: "offsets",
     name: "silent-members",
-    summary: "members do not respond, and these offsets do not move",
-    remedy: "The process is suspended, swapping or cut off, or its threads are blocked. Resume or restart it: no message is at fault, and \
-             all are delivered then.",
+    summary: "members do not respond, and these offsets are not advancing",
+    remedy: "The process is suspended, swapping or disconnected, or its threads are blocked. Resume or \
+             restart it: no message is at fault, and all will then be delivered.",
 };
 pub(super) const LOCKED: Problem = Problem {
     step: "owners",
     name: "locked-queues",
     summary: "members wait for the locks of these queues",
-    remedy: "Another client has the lock. That of a member which has died or hangs ends 60 s after its last renewal, so check again then. \
-             If it lasts, stop the client that renews it: it runs under this group, perhaps with another allocation strategy.",
+    remedy: "Another client holds the lock. A dead or hung member's lock expires 60 s after its last \
+             renewal, so check again then. If the problem persists, stop the client that renews the lock: \
+             it uses this group, perhaps with a different allocation strategy.",
 };
 pub(super) const UNOWNED_IN_ORDER: Problem = Problem {
-    remedy: "Ordered members may wait for a lock. That of a member which has died or hangs ends 60 s after its last renewal, so check \
-             again then. If it lasts, compare the topics and allocation strategies of the members.",
+    remedy: "Ordered members may be waiting for a lock. A dead or hung member's lock expires 60 s after its \
+             last renewal, so check again then. If the problem persists, compare the members' topics and \
+             allocation strategies.",
     ..UNOWNED
 };
-const DIVIDE: &str = "All members need the same topics, the same allocation strategy, and client ids of their own. \
-                      `rmq group describe --group GROUP` lists them.";
+const DIVIDE: &str = "All members need the same topics, the same allocation strategy, and unique client \
+                      ids. `rmq group describe --group GROUP` lists the members.";

@@ -85,11 +85,11 @@ fn print_addresses(broker: &EmbeddedBroker) -> io::Result<()> {
     let namesrv = broker.namesrv();
     writeln!(out, "{namesrv}")?;
     out.flush()?;
-    stderr::print(&format!("that is the name server, for `rmq produce --namesrv {namesrv} --topic demo`"));
+    stderr::print(&format!("name server started; try `rmq produce --namesrv {namesrv} --topic demo`"));
     for (name, peer) in broker.brokers() {
         stderr::print(&format!("{name} listens on {peer}"));
     }
-    stderr::print("Ctrl-C ends them");
+    stderr::print("press Ctrl-C to stop");
     Ok(())
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<ExitCode, CommandError> {
     }
     if let Some(log) = html.as_ref().filter(|file| !is_page(file)) {
         if !inputs.is_empty() || output == OutputFormat::Json {
-            return Err(CommandError::usage("--html: the name of the page has to end with .html"));
+            return Err(CommandError::usage("--html: the file name has to end with .html"));
         }
         inputs.push(log.clone());
     }
@@ -95,8 +95,11 @@ fn code(input: &Path) -> Result<Option<&'static CodeText>, CommandError> {
     if input.exists() || !matches!(name.as_bytes(), [b'A'..=b'Z', b'0'..=b'9', b'0'..=b'9']) {
         return Ok(None);
     }
-    let unknown =
-        || CommandError::usage(format_args!("RMQ-{name} is no code of this version: see docs/errors.md"));
+    let unknown = || {
+        CommandError::usage(format_args!(
+            "RMQ-{name} is not an error code in this version: see docs/errors.md"
+        ))
+    };
     CodeText::find(&format!("RMQ-{name}")).map(Some).ok_or_else(unknown)
 }
 
@@ -133,7 +136,7 @@ async fn read_until_interrupted(
             code = &mut reader => break code.map_err(CommandError::failed)?,
             interrupted = &mut interrupt => {
                 interrupted.map_err(CommandError::failed)?;
-                stderr::print("interrupted: the report has the lines so far");
+                stderr::print("interrupted: the report covers the lines read so far");
                 break if follows { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) };
             }
             () = sleep(Duration::from_secs(1)), if follows => announce(&analysis.lock(), &mut announced),

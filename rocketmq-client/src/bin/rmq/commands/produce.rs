@@ -173,8 +173,10 @@ impl ProduceRun {
     fn interrupt(&mut self) {
         let end = self.worker.input.end();
         let waiting = end.taken.saturating_sub(self.worker.report.ended());
-        self.printer
-            .remark(&format!("interrupted: waiting for {waiting} sends in flight; once more ends at once"));
+        self.printer.remark(&format!(
+            "interrupted: waiting for {waiting} sends in flight; interrupt again to exit \
+                              immediately"
+        ));
         self.stopped = Some(StopReason::Interrupted(end));
     }
 

@@ -93,7 +93,8 @@ fn report_update(topic: &str, outcomes: &[BrokerOutcome<TopicUpdate>]) -> Result
     for (broker, update) in successes(outcomes).filter(|(_, update)| update.unreadable != Some(0)) {
         let messages = update.unreadable.map_or_else(|| "the".to_owned(), |count| count.to_string());
         stderr::print(&format!(
-            "warning: {messages} messages in closed queues at {} cannot be read; the earlier settings bring them back",
+            "warning: {messages} messages in closed queues at {} cannot be read; restore the earlier \
+             settings to read them",
             Excerpt::name(broker)
         ));
     }

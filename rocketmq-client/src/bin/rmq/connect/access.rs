@@ -89,11 +89,11 @@ impl<'a> AccessKeys<'a> {
 /// The secret key in a file, without white space around it: `echo key > file` in `cmd` writes a blank after it.
 fn secret_in(path: &Path) -> Result<String, CommandError> {
     // The path is not shown, since people pass the secret itself by mistake.
-    let name = "the file of --secret-key-file";
+    let name = "the file given to --secret-key-file";
     let unreadable = |error| CommandError::usage(format_args!("{name} cannot be read: {error}"));
     let text = fs::read(path).and_then(|bytes| text::decode(&bytes)).map_err(unreadable)?;
     let text = String::from_utf8(text)
-        .map_err(|_| CommandError::usage(format_args!("{name} does not hold UTF-8")))?;
+        .map_err(|_| CommandError::usage(format_args!("{name} is not valid UTF-8")))?;
     let secret = text::trim(&text);
     if secret.contains(['\r', '\n', '\0']) {
         return Err(CommandError::usage(format_args!(

@@ -114,7 +114,7 @@ impl FromStr for NamesrvPeers {
             .collect::<Result<_, _>>()
             .map_err(|error| format!("{error}"))?;
         if peers.is_empty() {
-            Err("it has no address; expected host:port".to_owned())
+            Err("no address given; expected host:port".to_owned())
         } else {
             Ok(Self(peers))
         }

@@ -48,8 +48,11 @@ pub(super) fn read(
 ) -> Result<ClientConfig, CommandError> {
     let Some(path) = &args.config else { return Ok(ClientConfig::default()) };
     // A value that names no file may be the settings themselves, with their secrets.
-    let name =
-        if path.exists() { Excerpt::text(path.display()).to_string() } else { "the file of --config".into() };
+    let name = if path.exists() {
+        Excerpt::text(path.display()).to_string()
+    } else {
+        "the file given to --config".into()
+    };
     let invalid = |reason: String| CommandError::usage(format_args!("{name}: {reason}"));
     let mut section = find_section(path, args.config_section.as_deref()).map_err(invalid)?;
     // With the service's instance name, brokers would mistake `rmq` for the service. Nor should `rmq` write
@@ -112,9 +115,9 @@ fn fill_in(key: &str, value: &mut Value, keys: &AccessKeys<'_>) -> Result<(), St
 
 fn spring_advice() -> String {
     format!(
-        "it has Spring's settings, which are not read. In a section of its own (see --config-section), `namesrv` replaces \
-         `rocketmq.name-server`, and the table `credentials` with `access_key` and `secret_key` replaces \
-         `access-key` and `secret-key`. {}",
+        "it contains Spring's settings, which rmq does not read. Add a separate section (see \
+         --config-section), in which `namesrv` replaces `rocketmq.name-server`, and a `credentials` table \
+         with `access_key` and `secret_key` replaces `access-key` and `secret-key`. {}",
         section::known_keys()
     )
 }

@@ -42,7 +42,9 @@ pub(crate) struct TlsArgs {
 pub(crate) fn check_key_files(args: &TlsArgs) -> Result<(), CommandError> {
     for (option, file) in [("--tls-cert", &args.tls_cert), ("--tls-key", &args.tls_key)] {
         if let Some(Err(error)) = file.as_ref().map(|file| file.metadata()) {
-            return Err(CommandError::usage(format_args!("the file of {option} cannot be read: {error}")));
+            return Err(CommandError::usage(format_args!(
+                "the file given to {option} cannot be read: {error}"
+            )));
         }
     }
     Ok(())

@@ -42,7 +42,7 @@ pub(crate) struct ContentArgs {
 fn body_size(text: &str) -> Result<u32, &'static str> {
     match values::bytes(text)? {
         size @ 1..=MAX_BODY_BYTES => Ok(size as u32),
-        _ => Err("a body has from 1 byte to 4 MiB"),
+        _ => Err("the body size must be between 1 byte and 4 MiB"),
     }
 }
 

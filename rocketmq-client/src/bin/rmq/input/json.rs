@@ -25,7 +25,7 @@ impl IgnoredMembers {
         if self.0.len() < MAX_WARNINGS && self.0.insert(text.clone()) {
             stderr::print(&text);
             if self.0.len() == MAX_WARNINGS {
-                stderr::print("warning: further members that are ignored are not named");
+                stderr::print("warning: further ignored members are not listed");
             }
         }
     }
@@ -73,14 +73,14 @@ impl Members {
             }
             (None, Some(level @ 1..=18)) => Ok(Some(Delay::Level(level))),
             (None, Some(_)) => Err("`delay_level` is not between 1 and 18".into()),
-            (Some(_), Some(_)) => Err("`delay` and `delay_level` exclude each other".into()),
+            (Some(_), Some(_)) => Err("`delay` and `delay_level` cannot be used together".into()),
         }
     }
 
     /// The queue of `topic` with the broker and the number of the original's.
     fn queue(&mut self, topic: &Arc<str>) -> Result<MessageQueue, String> {
         if self.take::<String>(&["queue_topic"])?.is_some() {
-            return Err("--keep-queue cannot tell the first queue of a retry or a dead letter".into());
+            return Err("--keep-queue cannot determine the original queue of a retry or a dead letter".into());
         }
         match (self.take::<String>(&["broker"])?, self.take(&["queue_id"])?) {
             (Some(broker), Some(id)) => Ok(MessageQueue::new(Arc::clone(topic), broker, id)),
@@ -112,7 +112,7 @@ pub(super) fn message(
 ) -> Result<Option<InputMessage>, Box<dyn Error>> {
     let mut members = Members(serde_json::from_slice(line).map_err(|error| {
         let error = error.to_string().replace(" at line 1 column ", " at column ");
-        format!("it is not one message in JSON: {error}")
+        format!("it is not a single JSON object: {error}")
     })?);
     let Some(body) = members.body()? else { return Ok(None) };
     let properties: BTreeMap<String, String> = members.take(&["properties"])?.unwrap_or_default();

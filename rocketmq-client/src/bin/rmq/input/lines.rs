@@ -67,7 +67,7 @@ pub(crate) fn read(
         // The thread ends with its input or with the receiver. The exit of the process does not wait for it, since a
         // read from a terminal cannot be interrupted.
         Ok(_) => Ok(lines),
-        Err(error) => Err(CommandError::failed(format_args!("no thread to read the input: {error}"))),
+        Err(error) => Err(CommandError::failed(format_args!("the input thread cannot be started: {error}"))),
     }
 }
 
@@ -110,7 +110,9 @@ fn warn_of_other_format(first: &[u8]) {
             "looks like the JSON of `rmq consume`, which needs `--input json`"
         }
         [(1..), 0, (1..), 0, ..] | [0, (1..), 0, (1..), ..] => "looks like UTF-16 without a byte order mark",
-        line if line.contains(&b'\r') => "has carriage returns without line feeds, which end no line",
+        line if line.contains(&b'\r') => {
+            "has carriage returns without line feeds, which do not count as line endings"
+        }
         _ => return,
     };
     stderr::print(&format!("warning: the input {warning}; each line is sent as it is"));

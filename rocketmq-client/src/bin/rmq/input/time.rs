@@ -97,7 +97,7 @@ fn iso_form(text: &str) -> String {
 
 fn local(text: &str) -> Result<SystemTime, &'static str> {
     let zone = || match TimeZone::try_system() {
-        Err(_) if env::var_os("TZ").is_some() => Err("the variable TZ names no known time zone"),
+        Err(_) if env::var_os("TZ").is_some() => Err("the TZ variable is not a known time zone"),
         // Many containers have no zone.
         zone => Ok(zone.unwrap_or(TimeZone::UTC)),
     };

@@ -61,9 +61,10 @@ fn with_commands(text: &str, topic: &str, args: &ConsumeArgs) -> String {
     args.connect.add_to_commands(&fill_all(text, &[("TOPIC", Some(topic)), ("GROUP", Some(&args.group))]))
 }
 
-const PULLS: &str = "this group has had consumers that pull, and they would miss messages that the default \
-    mode, POP, receives and does not ack. To look without consuming, use `rmq message read --topic TOPIC`. \
-    To consume, choose --mode group or --mode pull, or --mode pop if the group has changed to POP";
+const PULLS: &str = "this group has been used by consumers that pull. They would miss any message that the \
+                     default mode, POP, receives but does not ack. To look without consuming, use `rmq \
+                     message read --topic TOPIC`. To consume, choose --mode group or --mode pull, or --mode \
+                     pop if the group has switched to POP";
 const CONTINUES: &str = "so it continues at its offsets and not at --from. \
     `rmq message read --topic TOPIC` prints earlier messages";
 /// The timeout of each step, equal to the default of the other commands.

@@ -55,7 +55,7 @@ impl fmt::Display for OffsetCounts {
             ("queues whose offset was not committed", self.uncommitted as u64),
             ("skipped as unreadable", self.unreadable),
             ("deleted before they were read", self.skipped),
-            ("queues that had lost their end", self.truncated),
+            ("queues truncated by their broker", self.truncated),
         ];
         counts
             .iter()

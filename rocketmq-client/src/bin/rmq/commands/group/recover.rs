@@ -33,7 +33,7 @@ pub(super) async fn run(args: RecoverGroupArgs) -> Result<(), CommandError> {
     let outcomes = admin.recover_retries(name, &retries).await?;
     print_changes(&outcomes, "retries moved", common.output)?;
     require_all(&outcomes).inspect_err(|_| {
-        stderr::print("note: some retries may have been moved, and another run moves the rest");
+        stderr::print("note: some retries may have been moved; run the command again to move the rest");
     })
 }
 

@@ -79,7 +79,7 @@ async fn describe(admin: &Admin, group: &str) -> Option<GroupDescription> {
         Err(error) => Some(error),
     };
     if let Some(error) = error {
-        stderr::print(&format!("warning: {REPEATS} The plan may lack their number: {error}"));
+        stderr::print(&format!("warning: {REPEATS} The plan may not show how many: {error}"));
     }
     described.ok()
 }

@@ -57,5 +57,5 @@ fn may_repeat(reset: &QueueReset, group: &GroupDescription) -> Option<i64> {
     Some(queue.latest.saturating_sub(reset.to.max(reset.from.unwrap_or(0))).max(0))
 }
 
-pub(super) const REPEATS: &str = "running members process again what they have finished beyond the committed offset. A broker \
-                                  before 5.2 makes them do so in all its queues of the topic.";
+pub(super) const REPEATS: &str = "running members will reprocess messages that they have finished beyond \
+    the committed offset. On a broker before 5.2, this affects all of the topic's queues.";

@@ -95,7 +95,8 @@ async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, Comma
     let truncations = successes(&outcomes).filter(|(_, found)| found.is_truncated).map(|(broker, found)| {
         let (broker, count) = (Excerpt::name(broker), found.messages.len());
         format!(
-            "{broker} has more dead letters than {count}: raise --limit unless they have 64 MiB, or select with --from and --until"
+            "{broker} has more than {count} dead letters: raise --limit (bodies are capped at 64 MiB in \
+             total), or select with --from and --until"
         )
     });
     Ok(Selection { letters, truncations: truncations.collect(), failures })
@@ -160,7 +161,8 @@ async fn resend(
     for (broker, _) in successes(&outcomes).filter(|(_, resent)| !resent.has_checked_retry_queues) {
         let broker = Excerpt::name(broker);
         stderr::print(&format!(
-            "warning: {broker} does not show the settings of the group; no copy arrives with retryQueueNums=0, or more than the retry topic has"
+            "warning: {broker} does not show the group's settings; resent messages are lost if \
+             retryQueueNums is 0 or exceeds the retry topic's queue count"
         ));
     }
     let done =
@@ -184,7 +186,7 @@ fn plan(letters: &[ReceivedMessage], args: &ResendArgs) -> Vec<u8> {
     }
     let way = match args.mode {
         ResendModeArg::Group => {
-            format!("Its members that divide the queues receive them through %RETRY%{group}.\n")
+            format!("Its group consumers receive them through %RETRY%{group}.\n")
         }
         ResendModeArg::Pop => {
             let names = BTreeSet::from_iter(

@@ -73,7 +73,8 @@ impl Reader<'_> {
         let ranges = self.ranges(queues.clone()).await;
         if ranges.len() < queues.len() {
             return Err(CommandError::failed(
-                "it is not known where each queue begins; --broker leaves one out",
+                "the start offsets of some queues could not be read; use --broker to read from one broker \
+                 only",
             ));
         }
         let start =
@@ -89,7 +90,7 @@ impl Reader<'_> {
                 };
                 match failure {
                     Some(reason) if failing.insert(queue.clone()) => {
-                        stderr::print(&format!("warning: {} is asked again: {reason}", queue_name(&queue)));
+                        stderr::print(&format!("warning: retrying {}: {reason}", queue_name(&queue)));
                     }
                     Some(_) => {}
                     None => _ = failing.remove(&queue),

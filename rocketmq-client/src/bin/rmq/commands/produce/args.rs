@@ -228,11 +228,11 @@ impl FromStr for QueueArg {
         let text = text.trim();
         let only_half = if text.parse::<u32>().is_ok() { ("", text) } else { (text, "") };
         let (broker, id) = match text.rsplit_once(':').unwrap_or(only_half) {
-            ("", _) => return Err("the name of the broker is missing"),
-            (_, "") => return Err("the number of the queue is missing"),
+            ("", _) => return Err("the broker name is missing"),
+            (_, "") => return Err("the queue id is missing"),
             halves => halves,
         };
-        let id = id.parse().map_err(|_| "the number of the queue is not a number")?;
+        let id = id.parse().map_err(|_| "the queue id is not a number")?;
         Ok(Self { broker: broker.to_owned(), id })
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Value, String> {
     };
     parsed.map_err(|line| match line {
         Some(line) => format!("it is not valid {format} in line {line}"),
-        None => format!("it is not one valid document of {format}"),
+        None => format!("it is not a single valid {format} document"),
     })
 }
 

@@ -36,9 +36,10 @@ impl Section {
     pub(super) fn with_known_keys(file: &Value) -> Result<Self, String> {
         let is_known =
             |table: &Table| !table.is_empty() && table.keys().all(|key| KEYS.contains(&key.as_str()));
-        let Some(section) = Self::only(file, "only keys of a client", is_known)? else {
+        let Some(section) = Self::only(file, "only client settings", is_known)? else {
             return Err(format!(
-                "no section has `namesrv`, or only keys of a client, so name one with --config-section. {}",
+                "no section has `namesrv` or consists only of client settings, so name one with \
+                 --config-section. {}",
                 known_keys()
             ));
         };

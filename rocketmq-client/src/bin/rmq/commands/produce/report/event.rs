@@ -205,7 +205,7 @@ impl FailedSend {
             stage: error.stage(),
             certainty: error.certainty(),
             message: format!(
-                "the message is stored, but its transaction has not ended: {}",
+                "the message is stored, but its commit or rollback failed: {}",
                 ErrorChain::new(error)
             ),
         }

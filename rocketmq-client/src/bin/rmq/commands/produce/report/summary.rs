@@ -175,7 +175,7 @@ impl fmt::Display for RunSummary {
             write!(f, "\n{count} commits unconfirmed")?;
         }
         match (self.interrupted, self.not_started) {
-            (true, Some(left)) => write!(f, "\ninterrupted; {left} messages were not begun")?,
+            (true, Some(left)) => write!(f, "\ninterrupted; {left} messages were not sent")?,
             (true, None) => f.write_str("\ninterrupted; the rest of the input was not sent")?,
             (false, _) => {}
         }
@@ -265,7 +265,7 @@ mod tests {
             let end = RunEnd { interrupted: true, not_started, ..end(Duration::ZERO) };
             RunSummary::new(&stats, end).to_string()
         };
-        assert!(text(Some(7)).contains("interrupted; 7 messages were not begun"));
+        assert!(text(Some(7)).contains("interrupted; 7 messages were not sent"));
         assert!(text(None).contains("the rest of the input was not sent"));
     }
 }
