@@ -34,7 +34,7 @@ pub(crate) const EXAMPLES: [Example; 10] = [
     Example {
         stage: Stage::Connect,
         fault: Fault::Refuses,
-        explanation: "The time was spent on the dial (`connect_ms`), and the broker's machine refused the \
+        explanation: "The time was spent connecting (`connect_ms`), and the broker's host refused the \
                       connection. Without a connection, there is neither `generation` nor `opaque`: the message is \
                       **not stored**.",
     },
@@ -55,22 +55,22 @@ pub(crate) const EXAMPLES: [Example; 10] = [
     Example {
         stage: Stage::Writing,
         fault: Fault::Deadline,
-        explanation: "A part of the request was sent, and the broker read the rest too slowly (`writing_ms`). The \
-                      frame is still finished, because a partial frame would break the connection. The certainty is \
+        explanation: "Part of the request was sent, and the broker read the rest too slowly (`writing_ms`). The \
+                      rest is still written, because a partial frame would break the connection. The certainty is \
                       `Unknown`: the message **may be stored**.",
     },
     Example {
         stage: Stage::Writing,
         fault: Fault::Lost,
-        explanation: "The connection ended after 200 ms, before the last byte of the frame. A broker acts only on \
+        explanation: "The connection was lost after 200 ms, before the last byte of the frame. A broker acts only on \
                       complete frames: the message is **not stored**.",
     },
     Example {
         stage: Stage::AwaitingResponse,
         fault: Fault::Deadline,
-        explanation: "The request was sent at once, and the whole 500 ms was spent on waiting for the response \
+        explanation: "The request was sent at once, and the whole 500 ms was spent waiting for the response \
                       (`awaiting_response_ms`). The broker sent something else 300 ms before the deadline \
-                      (`last_heard_ms`), after the request was sent (`received_since_written`): it works, but this \
+                      (`last_heard_ms`), after the request was sent (`received_since_written`): it is alive, but this \
                       request is slow. The message **may be stored**.",
     },
     Example {

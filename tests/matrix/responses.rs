@@ -32,14 +32,14 @@ pub(crate) struct ResponseRow {
 pub(crate) const RESPONSES: [ResponseRow; 7] = [
     ResponseRow {
         codes: "2, 14, 17",
-        meaning: "not possible at this broker: busy or flow control (2), slave or disk full (14), no such topic (17)",
+        meaning: "this broker cannot store the message: busy or flow control (2), replica or disk full (14), no such topic (17)",
         certainty: Refused,
         next: Another,
         samples: &[(2, "[OVERLOAD]"), (14, "disk full"), (17, "topic[t] not exist")],
     },
     ResponseRow {
         codes: "1500",
-        meaning: "the broker is going away",
+        meaning: "the broker is shutting down",
         certainty: Refused,
         next: AgainThenAnother,
         samples: &[(GO_AWAY, "please go away")],

@@ -143,13 +143,11 @@ pub(crate) enum Next {
 impl Next {
     pub(crate) fn text(self) -> String {
         match self {
-            Self::Another => "another broker".into(),
-            Self::AgainThenAnother => {
-                "the same broker once more on a new connection, then another broker".into()
-            }
-            Self::AnotherIfAllowed => "another broker, unless duplicates are forbidden".into(),
+            Self::Another => "tries another broker".into(),
+            Self::AgainThenAnother => "retries once on a new connection, then tries another broker".into(),
+            Self::AnotherIfAllowed => "tries another broker, unless duplicates are forbidden".into(),
             Self::LookUpAgain => {
-                "the lookup again until the deadline; it stops with `attempts(1)`, as here".into()
+                "retries the lookup until the deadline; this row uses `attempts(1)`, so it stops".into()
             }
             Self::Stop(reason) => format!("stops: {reason}"),
             Self::Never(reason) => format!("does not apply: {reason}"),

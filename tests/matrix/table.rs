@@ -77,7 +77,7 @@ fn admission() -> Vec<Row> {
         impossible(Stage::Admission, Refuses, "admission needs no peer"),
         row(
             Saturation,
-            "the limit of the client is reached",
+            "the client's limit is reached",
             Send(Script::ClientFull),
             with_fields(
                 fails("RMQ-T03", Refused, 0, Stop("the same applies to every broker")),
@@ -86,7 +86,7 @@ fn admission() -> Vec<Row> {
         ),
         row(
             Saturation,
-            "the limit of the peer is reached",
+            "the peer's limit is reached",
             Call,
             with_fields(fails("RMQ-T03", Refused, 0, Another), &[("admission", CLASS_FULL)]),
         ),
@@ -153,10 +153,10 @@ fn signing() -> Vec<Row> {
                 Never("a send waits for its signer, which would be no faster for another broker"),
             ),
         ),
-        row(Dropped, "dropped while it is signed", Abandoned { frames: 0 }),
+        row(Dropped, "dropped during signing", Abandoned { frames: 0 }),
         row(
             Lost,
-            "the connection ends while it is signed",
+            "the connection is lost during signing",
             Continues(
                 "the request continues on the next connection, with the same permit, clock and signature",
             ),
@@ -164,7 +164,7 @@ fn signing() -> Vec<Row> {
         impossible(Stage::Signing, Silent, "the peer has not received anything yet"),
         row(Refuses, "the signer fails", fails("RMQ-T08", NotSent, 200, Another)),
         impossible(Stage::Signing, Saturation, HAS_PERMIT),
-        row(Shutdown, "shut down while it is signed", fails("RMQ-T10", NotSent, 200, Stop(SHUT_DOWN))),
+        row(Shutdown, "shut down during signing", fails("RMQ-T10", NotSent, 200, Stop(SHUT_DOWN))),
     ]
 }
 
@@ -178,7 +178,7 @@ fn before_write() -> Vec<Row> {
             fails("RMQ-T02", NotSent, 500, Another),
         ),
         row(Dropped, "dropped and withdrawn from the queue", Abandoned { frames: 0 }),
-        row(Lost, "the connection ends before the write", fails("RMQ-T09", NotSent, 200, Another)),
+        row(Lost, "the connection is lost before the write", fails("RMQ-T09", NotSent, 200, Another)),
         row(
             Silent,
             "the peer reads nothing for a `max_write_stall` of 10 s",
@@ -205,13 +205,23 @@ fn writing() -> Vec<Row> {
     vec![
         row(
             Deadline,
-            "ten bytes were sent; the frame is finished",
+            "ten bytes were sent; the rest of the frame is still written",
             Call,
             with_tombstone(fails("RMQ-T01", Unknown, 500, AnotherIfAllowed)),
         ),
         impossible(Stage::Writing, StartBy, "a request has started when its first byte is sent"),
-        row(Dropped, "dropped after ten bytes; the frame is finished", Call, Abandoned { frames: 1 }),
-        row(Lost, "the connection ends in the middle of the frame", Call, not_sent("RMQ-T09", 200, Another)),
+        row(
+            Dropped,
+            "dropped after ten bytes; the rest of the frame is still written",
+            Call,
+            Abandoned { frames: 1 },
+        ),
+        row(
+            Lost,
+            "the connection is lost in the middle of the frame",
+            Call,
+            not_sent("RMQ-T09", 200, Another),
+        ),
         row(
             Silent,
             "the peer stops reading for a `max_write_stall` of 10 s",
@@ -249,7 +259,7 @@ fn awaiting_response() -> Vec<Row> {
         row(Dropped, "dropped after the peer has received it", Call, Abandoned { frames: 1 }),
         row(
             Lost,
-            "the connection ends before the response",
+            "the connection is lost before the response",
             Call,
             with_fields(unknown("RMQ-T09", 200, AnotherIfAllowed), SILENT_FOR_200_MS),
         ),
