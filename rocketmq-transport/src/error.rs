@@ -59,7 +59,7 @@ pub(crate) struct Report {
 
 /// The progress of a dial.
 #[derive(Debug, thiserror::Error)]
-#[error("the dial has not ended: {0}")]
+#[error("still connecting: {0}")]
 pub(crate) struct UnfinishedDial(Arc<str>);
 
 impl TransportError {

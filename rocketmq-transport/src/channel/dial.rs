@@ -101,7 +101,7 @@ impl Drop for DialGuard {
         if thread::panicking() {
             self.finish(Err(io::Error::other("the dial panicked")));
         } else if self.cancel.is_cancelled() {
-            self.finish(Err(io::Error::other("no runtime lives that could dial")));
+            self.finish(Err(io::Error::other("no tokio runtime is available to open a connection")));
         } else {
             self.abandon();
         }

@@ -26,7 +26,7 @@ pub enum EncodeError {
         limit: usize,
     },
     /// The binary form cannot hold a field name of this length.
-    #[error("field name of {size} bytes, the binary header carries 1 to 32767")]
+    #[error("field name of {size} bytes; a binary header allows 1 to 32767")]
     NameLength {
         /// The length of the name.
         size: usize,
@@ -122,7 +122,7 @@ pub enum FrameError {
         part: &'static str,
     },
     /// A binary header has bytes after its last field.
-    #[error("binary header: {left} bytes are left over behind its last field")]
+    #[error("binary header: {left} bytes are left over after its last field")]
     LeftOver {
         /// The number of trailing bytes.
         left: usize,

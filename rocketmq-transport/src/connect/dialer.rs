@@ -83,7 +83,10 @@ impl Dialer for TcpDialer {
 /// broker from binding its port.
 pub(super) fn refuse_self(stream: &TcpStream) -> io::Result<()> {
     if stream.local_addr()? == stream.peer_addr()? {
-        return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens: the dial met itself"));
+        return Err(io::Error::new(
+            io::ErrorKind::ConnectionRefused,
+            "nothing is listening: the socket connected to itself",
+        ));
     }
     Ok(())
 }

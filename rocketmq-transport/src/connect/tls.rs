@@ -90,7 +90,7 @@ impl TlsConnector {
         let CurrentTls { tls, files } = self.files.current().await;
         let encrypted =
             until(deadline.at(), shake_hands(stream, &tls, name, deadline)).await.unwrap_or_else(|| {
-                let limit = format!("the dial may take {} ms", deadline.budget().as_millis());
+                let limit = format!("the connect timeout is {} ms", deadline.budget().as_millis());
                 Err(TlsError::new(TlsErrorKind::TimedOut, remote, limit))
             });
         encrypted.map_err(|error| error.with_files(files).into())

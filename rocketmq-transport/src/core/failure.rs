@@ -165,7 +165,7 @@ pub enum CloseCause {
     #[error("malformed frame: {0}")]
     Malformed(FrameError),
     /// A received frame was incomplete for longer than `max_frame_read`.
-    #[error("a frame stayed incomplete for {} ms on its way in", limit.as_millis())]
+    #[error("an incoming frame stayed incomplete for {} ms", limit.as_millis())]
     FrameReadTimeout {
         /// The setting that was exceeded.
         limit: Duration,

@@ -14,12 +14,12 @@ pub enum FaultError {
     Missing,
     /// There is no fault with this name.
     #[error(
-        "{:?} is no fault: expected delay, never, ignore, twice, opaque, answer, garbage, connect, stop-reading or cut",
+        "{:?} is not a known fault: expected delay, never, ignore, twice, opaque, answer, garbage, connect, stop-reading or cut",
         Excerpt::value(.0)
     )]
     Unknown(String),
     /// The fault is not the last part of the text.
-    #[error("{:?} follows the fault, which comes last", Excerpt::value(.0))]
+    #[error("{:?} follows the fault, which must come last", Excerpt::value(.0))]
     Trailing(String),
     /// A value is invalid.
     #[error("{name} is {:?}, expected {expected}", Excerpt::value(value))]
@@ -51,7 +51,7 @@ pub enum FaultError {
     #[error("{0} is given twice")]
     Twice(&'static str),
     /// A selector, such as `code`, has no effect on this fault.
-    #[error("{selector} does not go with {fault}")]
+    #[error("{selector} cannot be combined with {fault}")]
     Needless {
         /// The selector.
         selector: &'static str,

@@ -67,7 +67,7 @@ impl Selectors {
         }
         let Some((name, value)) = word.split_once('=') else { return Ok(false) };
         match (name, fields.iter().find(|field| field.name == name)) {
-            ("code", _) => once(&mut self.code, "code", value, "the number of an operation"),
+            ("code", _) => once(&mut self.code, "code", value, "a numeric request code"),
             ("skip", _) => once(&mut self.skip, "skip", value, NUMBER),
             ("times", _) => once(&mut self.times, "times", value, NUMBER),
             (_, Some(field)) => {
@@ -87,7 +87,7 @@ impl Selectors {
             FaultKind::Request(_, fault) => FaultKind::Request(self.code.map(Code), fault),
             FaultKind::Connection(_) if self.code.is_some() || self.field.is_some() => {
                 let selector = self.field.map_or("code", |(field, _)| field.name);
-                return needless(selector, "a fault of connections");
+                return needless(selector, "a connection fault");
             }
             FaultKind::Connection(ConnectionFault::Refuse) if self.skip.is_some() => {
                 return needless("skip", "connect=refuse");
@@ -177,15 +177,15 @@ fn cut(value: &str) -> Result<ConnectionFault, FaultError> {
     let direction = match direction {
         "in" => Direction::In,
         "out" => Direction::Out,
-        other => return Err(invalid("the direction of cut", Some(other), "in or out")),
+        other => return Err(invalid("the cut direction", Some(other), "in or out")),
     };
     let how = match how {
         "fin" => Cut::Fin,
         "rst" => Cut::Rst,
         "half" => Cut::Half,
-        other => return Err(invalid("the end of cut", Some(other), "fin, rst or half")),
+        other => return Err(invalid("the cut mode", Some(other), "fin, rst or half")),
     };
-    Ok(ConnectionFault::Cut { direction, after: parse("the place of cut", after, BYTES)?, how })
+    Ok(ConnectionFault::Cut { direction, after: parse("the cut position", after, BYTES)?, how })
 }
 
 fn answer(value: &str) -> Result<RequestFault, FaultError> {
@@ -218,7 +218,7 @@ fn excerpt(text: &str) -> String {
 const NUMBER: &str = "a number from 0";
 const MILLIS: &str = "a number of milliseconds";
 const BYTES: &str = "a number of bytes";
-const ANSWER: &str = "CODE or CODE:REMARK with the number of a status";
+const ANSWER: &str = "CODE or CODE:REMARK with a numeric response code";
 const CUT: &str = "in:BYTES:HOW or out:BYTES:HOW";
 const GARBAGE: &str = "a number of bytes from 1 to 1048576";
 /// Enough for the length of a frame and of its header, and more.

@@ -104,13 +104,13 @@ fn parse_port(text: &str) -> Result<u16, &'static str> {
         return Err("it has a scheme; write host and port alone");
     }
     if text.contains(char::is_whitespace) {
-        return Err("it holds a blank; several addresses are separated by ; or ,");
+        return Err("it contains whitespace; several addresses are separated by ; or ,");
     }
     if text.contains([';', ',']) {
-        return Err("one address is expected, and ; or , separates several");
+        return Err("one address is expected, not a list separated by ; or ,");
     }
     if text.contains('|') {
-        return Err("it holds |; several addresses are separated by ; or ,");
+        return Err("it contains |; several addresses are separated by ; or ,");
     }
     if text.parse::<Ipv6Addr>().is_ok() {
         return Err(BARE_IPV6);
@@ -134,7 +134,7 @@ fn parse_port(text: &str) -> Result<u16, &'static str> {
 fn check_host(host: &str) -> Result<(), &'static str> {
     if let Some(address) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         let address = address.parse::<Ipv6Addr>();
-        return address.map(drop).map_err(|_| "the brackets do not hold an IPv6 address");
+        return address.map(drop).map_err(|_| "the brackets do not contain an IPv6 address");
     }
     if host.is_empty() {
         return Err("the host is missing");
@@ -152,7 +152,7 @@ fn check_host(host: &str) -> Result<(), &'static str> {
         true => character.is_ascii_alphanumeric() || matches!(character, '-' | '.' | '_'),
         false => !needs_escape(character),
     };
-    if host.chars().all(is_allowed) { Ok(()) } else { Err("the host has a character no host name has") }
+    if host.chars().all(is_allowed) { Ok(()) } else { Err("the host contains an invalid character") }
 }
 
 impl From<std::net::SocketAddr> for Peer {
@@ -216,20 +216,20 @@ mod tests {
             ("h:+1", "not a number"),
             ("h:x", "not a number"),
             ("http://h:1", "has a scheme; write host and port alone"),
-            ("a b:1", "holds a blank; several addresses are separated by ; or ,"),
-            ("h:1\n", "holds a blank"),
-            ("a:1 b:2", "holds a blank; several addresses are separated by ; or ,"),
-            ("a:1|b:2", "it holds |; several addresses are separated by ; or ,"),
+            ("a b:1", "contains whitespace; several addresses are separated by ; or ,"),
+            ("h:1\n", "contains whitespace"),
+            ("a:1 b:2", "contains whitespace; several addresses are separated by ; or ,"),
+            ("a:1|b:2", "it contains |; several addresses are separated by ; or ,"),
             ("a:1;b:2", "one address is expected"),
             ("a:1:2", "more than one colon"),
-            ("a/b:1", "no host name has"),
-            ("a\u{202e}b:1", "no host name has"),
+            ("a/b:1", "invalid character"),
+            ("a\u{202e}b:1", "invalid character"),
             (&format!("{}:1", "h".repeat(254)), "longer than 253 bytes"),
             ("::1", "needs brackets and a port, as in [::1]:9876"),
             ("::1:80", "needs brackets"),
             ("fe80::1:2:3:4:9876", "needs brackets"),
             ("[::1]", "port is missing"),
-            ("[::g]:80", "do not hold an IPv6"),
+            ("[::g]:80", "do not contain an IPv6"),
         ] {
             let error = text.parse::<Peer>().expect_err(text).to_string();
             assert!(error.contains(reason), "{text}: {error}");

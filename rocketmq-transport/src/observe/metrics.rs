@@ -269,13 +269,17 @@ fn describe() {
     describe_counter!(REFUSALS, Unit::Count, "Requests over an admission limit");
     describe_histogram!(STAGES, Unit::Seconds, "The time that a request has spent in a stage");
     describe_counter!(WITHDRAWN, Unit::Count, "Queued requests that ended before their first byte was sent");
-    describe_histogram!(LATENESS, Unit::Seconds, "By how much a response has missed the end of its request");
+    describe_histogram!(
+        LATENESS,
+        Unit::Seconds,
+        "How long after its request was abandoned a response arrived"
+    );
     describe_counter!(UNMATCHED, Unit::Count, "Responses without a request");
     describe_counter!(COLLATERAL, Unit::Count, "Requests that were ended by the failure of others");
-    describe_gauge!(CHANNELS, Unit::Count, "Peers that were used lately");
+    describe_gauge!(CHANNELS, Unit::Count, "Recently used peers");
     describe_gauge!(CONNECTIONS, Unit::Count, "Open connections");
     describe_counter!(DIALS, Unit::Count, "Attempts to connect");
-    describe_counter!(RETIRED, Unit::Count, "Connections that have stopped to accept requests");
+    describe_counter!(RETIRED, Unit::Count, "Connections that have stopped accepting requests");
 }
 
 const REQUESTS: &str = "rocketmq.transport.requests";

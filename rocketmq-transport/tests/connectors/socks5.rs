@@ -105,8 +105,8 @@ async fn each_refusal_of_a_proxy_is_an_error_of_its_own() {
         (5, Socks5ErrorKind::ConnectionRefused, "was refused by the peer"),
         (6, Socks5ErrorKind::TtlExpired, "cannot reach the peer before the TTL expires"),
         (7, Socks5ErrorKind::CommandNotSupported, "does not support connections"),
-        (8, Socks5ErrorKind::AddressTypeNotSupported, "does not support the kind of address of the peer"),
-        (9, Socks5ErrorKind::NotSocks5, "does not respond as a SOCKS5 proxy does"),
+        (8, Socks5ErrorKind::AddressTypeNotSupported, "does not support the peer's address type"),
+        (9, Socks5ErrorKind::NotSocks5, "sent a response that is not valid SOCKS5"),
     ] {
         let failed = failure(PROXY, async |stream| drop(serve(stream, None, reply).await)).await;
         assert_eq!(failed, (kind, format!("the SOCKS5 proxy proxy:1080 {text}")));

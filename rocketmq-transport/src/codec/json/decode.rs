@@ -134,7 +134,7 @@ fn read_int_slow(cursor: &mut Cursor<'_>) -> Result<Option<i32>, JsonError> {
         b"null" => Ok(None),
         raw => match std::str::from_utf8(raw).ok().and_then(|digits| digits.parse().ok()) {
             Some(value) => Ok(Some(value)),
-            None => Err(cursor.error_at(start, "an integer of 32 bits")),
+            None => Err(cursor.error_at(start, "a 32-bit integer")),
         },
     }
 }

@@ -25,7 +25,7 @@ pub enum Socks5ConfigError {
         reason: &'static str,
     },
     /// The user name or the password is empty, or longer than the protocol allows.
-    #[error("the user name and the password of a SOCKS5 proxy have 1 to 255 bytes each")]
+    #[error("a SOCKS5 user name and password must be 1 to 255 bytes each")]
     Credentials,
 }
 
@@ -65,7 +65,7 @@ pub enum Socks5ErrorKind {
     #[error("does not accept the user name or the password")]
     WrongCredentials,
     /// The proxy supports neither password authentication nor unauthenticated connections.
-    #[error("accepts no authentication by password")]
+    #[error("does not support password authentication")]
     AuthenticationNotSupported,
     /// The proxy reported an unspecified failure (reply 1).
     #[error("reports a general failure")]
@@ -89,10 +89,10 @@ pub enum Socks5ErrorKind {
     #[error("does not support connections")]
     CommandNotSupported,
     /// The proxy does not support the peer's address type: host name, IPv4 or IPv6 (reply 8).
-    #[error("does not support the kind of address of the peer")]
+    #[error("does not support the peer's address type")]
     AddressTypeNotSupported,
     /// The proxy's response is not valid SOCKS5.
-    #[error("does not respond as a SOCKS5 proxy does")]
+    #[error("sent a response that is not valid SOCKS5")]
     NotSocks5,
     /// The proxy has closed the connection without a complete response, as OpenSSH does if it cannot reach the peer.
     #[error("has closed the connection, it may be unable to reach the peer")]

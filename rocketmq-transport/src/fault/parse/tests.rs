@@ -38,12 +38,12 @@ fn every_invalid_text_has_its_own_error() {
         ("", "the fault is missing"),
         ("code=310", "the fault is missing"),
         ("code=310,", "the fault is missing"),
-        ("code=x,never", "code is \"x\", expected the number of an operation"),
+        ("code=x,never", "code is \"x\", expected a numeric request code"),
         ("skip=-1,never", "skip is \"-1\", expected a number from 0"),
         ("times=1,times=2,never", "times is given twice"),
-        ("explode", "\"explode\" is no fault: expected delay, never"),
+        ("explode", "\"explode\" is not a known fault: expected delay, never"),
         ("never=1", "never takes no value, found \"1\""),
-        ("never,times=1", "\"times=1\" follows the fault, which comes last"),
+        ("never,times=1", "\"times=1\" follows the fault, which must come last"),
         ("delay", "delay has no value, expected a number of milliseconds"),
         ("delay=soon", "delay is \"soon\""),
         ("opaque=own", "opaque is \"own\", expected unknown or foreign"),
@@ -53,13 +53,13 @@ fn every_invalid_text_has_its_own_error() {
         ("connect", "connect has no value, expected refuse or slow:MS"),
         ("connect=never", "connect is \"never\", expected refuse or slow:MS"),
         ("connect=slow:x", "connect=slow is \"x\", expected a number of milliseconds"),
-        ("times=1,connect=refuse", "times does not go with connect=refuse"),
-        ("code=310,stop-reading", "code does not go with a fault of connections"),
+        ("times=1,connect=refuse", "times cannot be combined with connect=refuse"),
+        ("code=310,stop-reading", "code cannot be combined with a connection fault"),
         ("cut", "cut has no value, expected in:BYTES:HOW"),
         ("cut=out:1", "cut is \"out:1\", expected in:BYTES:HOW or out:BYTES:HOW"),
-        ("cut=up:1:fin", "the direction of cut is \"up\", expected in or out"),
-        ("cut=in:x:fin", "the place of cut is \"x\", expected a number of bytes"),
-        ("cut=in:1:bang", "the end of cut is \"bang\", expected fin, rst or half"),
+        ("cut=up:1:fin", "the cut direction is \"up\", expected in or out"),
+        ("cut=in:x:fin", "the cut position is \"x\", expected a number of bytes"),
+        ("cut=in:1:bang", "the cut mode is \"bang\", expected fin, rst or half"),
     ] {
         let found = text.parse::<Fault>().expect_err(text).to_string();
         assert!(found.starts_with(error), "{text}: {found}");
@@ -74,14 +74,14 @@ fn a_selector_for_a_field_has_the_same_rules_as_the_others() {
     for (text, error) in [
         ("queue=x,never", "queue is \"x\", expected a number from 0"),
         ("queue=1,queue=2,never", "queue is given twice"),
-        ("queue=1,stop-reading", "queue does not go with a fault of connections"),
+        ("queue=1,stop-reading", "queue cannot be combined with a connection fault"),
         ("never,queue=1", "\"queue=1\" follows the fault"),
     ] {
         let found = Fault::parse(text, &[QUEUE]).expect_err(text).to_string();
         assert!(found.starts_with(error), "{text}: {found}");
     }
     let unknown = "queue=1,never".parse::<Fault>().unwrap_err();
-    assert!(unknown.to_string().starts_with("\"queue\" is no fault"), "{unknown}");
+    assert!(unknown.to_string().starts_with("\"queue\" is not a known fault"), "{unknown}");
 }
 
 proptest! {

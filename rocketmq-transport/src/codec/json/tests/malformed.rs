@@ -44,11 +44,11 @@ fn errors_name_the_expected_text_and_its_position() {
 #[test]
 fn members_of_a_wrong_type_are_refused() {
     for (header, text) in [
-        (r#"{"code":2147483648}"#, "expected an integer of 32 bits at byte 8, found `2`"),
-        (r#"{"opaque":-2147483649}"#, "expected an integer of 32 bits at byte 10, found `-`"),
-        (r#"{"flag":1.0}"#, "expected an integer of 32 bits at byte 8, found `1`"),
-        (r#"{"version": "1"}"#, "expected an integer of 32 bits at byte 12, found `\"`"),
-        (r#"{"code":true}"#, "expected an integer of 32 bits at byte 8, found `t`"),
+        (r#"{"code":2147483648}"#, "expected a 32-bit integer at byte 8, found `2`"),
+        (r#"{"opaque":-2147483649}"#, "expected a 32-bit integer at byte 10, found `-`"),
+        (r#"{"flag":1.0}"#, "expected a 32-bit integer at byte 8, found `1`"),
+        (r#"{"version": "1"}"#, "expected a 32-bit integer at byte 12, found `\"`"),
+        (r#"{"code":true}"#, "expected a 32-bit integer at byte 8, found `t`"),
         (r#"{"remark":{}}"#, "expected a string, number, boolean or null at byte 10, found `{`"),
         (r#"{"extFields":"x"}"#, "expected an object or null at byte 13, found `\"`"),
         (r#"{"extFields":[]}"#, "expected a string, number, boolean or null at byte 13, found `[`"),
