@@ -25,6 +25,7 @@ pub(crate) use self::{
     name_servers::NameServers,
     outage::OnOutage,
     publish::{PublishBroker, PublishRoute},
+    topic::MAX_REFRESH,
 };
 pub use self::{
     error::{RouteError, RouteErrorKind},

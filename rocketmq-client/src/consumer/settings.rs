@@ -13,6 +13,7 @@ use tracing::Span;
 use super::{
     filter::MessageFilter,
     flow::window::{Prefetch, Size},
+    long_poll::MAX_POLL_TIME,
     status::monitor::MonitorSettings,
 };
 use crate::{
@@ -94,7 +95,7 @@ impl ConsumerSettings {
         let filter_rule = "must have tags that are not blank, are not * and do not contain ||, or an expression \
                            that is not blank; in text form, for example `*`, `paid || shipped`, `tags: on hold` or `sql: amount > 5.0`";
         check("filter", self.filter.is_valid(), filter_rule)?;
-        check("poll_time", self.poll_time <= Duration::from_secs(30), "must be at most 30 s")?;
+        check("poll_time", self.poll_time <= MAX_POLL_TIME, "must be at most 30 s")?;
         check("process_timeout", !self.process_timeout.is_zero(), "must be longer than zero")?;
         check("max_rate", self.max_rate != Some(0), "must be at least 1")?;
         check("max_buffered", self.limits.messages > 0, "must be at least 1")?;

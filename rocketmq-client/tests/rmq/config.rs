@@ -86,7 +86,7 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
             "a.yaml",
             "namesrv: a:1\ntls: {client_key: a.pem}",
             "",
-            "`tls`: `client_certificate` and `client_key` need each other",
+            "`tls`: `client_certificate` and `client_key` must be set together",
         ),
         ("a.yaml", "a: {namesrv: 'a:1'}\nb: {namesrv: 'b:1'}", "", "choose one with --config-section: a, b"),
         ("a.yaml", "a: {namesrv: 'a:1'}", "--config-section a.namesrv", "it has no section `a.namesrv`"),

@@ -186,7 +186,7 @@ async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_kille
 
     let second = cluster.consume(&broadcast).await;
     assert_eq!(second.code, Some(1), "{second:?}");
-    assert!(second.err.contains(&path) && second.err.contains("uses it"), "{second:?}");
+    assert!(second.err.contains(&path) && second.err.contains("is using it"), "{second:?}");
 
     running.signal("KILL").await;
     running.end().await;

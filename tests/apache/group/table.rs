@@ -1,4 +1,4 @@
-//! The runs of consumer groups whose counts are in `docs/maintainers/proofs.md`.
+//! The runs of consumer groups that `docs/maintainers/verification.md` describes.
 
 use std::{
     thread,

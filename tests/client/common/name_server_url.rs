@@ -205,7 +205,7 @@ async fn the_error_says_what_the_url_has_returned() {
     let moved = "HTTP/1.1 302 Found\r\nLocation: https://web/\r\nContent-Length: 0\r\n\r\n";
     for (response, reason) in [
         (response("404 Not Found", "ns:1"), "the status is 404 Not Found"),
-        (page, "the response is no list of addresses: \"<!DOCTYPE html>\" is not host:port"),
+        (page, "the response is not a list of addresses: \"<!DOCTYPE html>\" is not host:port"),
         (response("200 OK", " \r\n"), "the response has no address"),
         (response("200 OK", &"a".repeat(70_000)), "the response is longer than 65536 bytes"),
         (moved.to_owned(), "the status is 302 Found, to https://web/, and redirects are not followed"),

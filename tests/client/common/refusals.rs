@@ -128,7 +128,7 @@ async fn settings_that_contradict_each_other_are_refused_with_the_rule() {
         ),
         (
             retries.build().unwrap_err(),
-            "topic must be no retry topic, which only a pull consumer can receive",
+            "topic must not be a retry topic, which only a pull consumer can receive",
         ),
         (consumer().poll_time(long).build().unwrap_err(), "poll_time must be at most 30 s"),
         (consumer().ack_timeout(no_time).build().unwrap_err(), "ack_timeout must be longer than zero"),
@@ -137,7 +137,7 @@ async fn settings_that_contradict_each_other_are_refused_with_the_rule() {
         (puller().max_buffered_bytes(0).build().unwrap_err(), "max_buffered_bytes must be at least 1"),
         (puller().commit_interval(no_time).build().unwrap_err(), "commit_interval must be longer than zero"),
         (queues(&[]), "queues must have at least one queue"),
-        (queues(&[MessageQueue::new("returns", "a", 0)]), "queues must be of the topic of the consumer"),
+        (queues(&[MessageQueue::new("returns", "a", 0)]), "queues must belong to the consumer's topic"),
     ] {
         assert_eq!(error.to_string(), rule);
     }

@@ -99,7 +99,7 @@ async fn an_unusable_route_has_the_reason_for_each_broker() {
     assert_eq!(route.brokers()[2].defect(), &BrokerDefect::NotWritable { permission: 4 });
     let expected = "; brokers: \
         a has an address that cannot be used: \"10.0.0.1\" is not host:port: the port is missing, \
-        b has no queue to write, \
+        b has no writable queue, \
         c may not be written (permission 4), \
         d has no master, only 2 of its replicas, \
         e\\n has no address";

@@ -210,7 +210,7 @@ async fn a_place_that_cannot_be_written_is_an_error_that_names_the_step() {
     for folder in ["folder", "a.lock", "b.tmp"] {
         fs::create_dir(setup.folder.path().join(folder)).unwrap();
     }
-    setup.assert_refused("folder", "no regular file");
+    setup.assert_refused("folder", "not a regular file");
     setup.assert_refused("plain/file", "its folder cannot be created");
     setup.assert_refused("a", ".lock file");
     setup.assert_refused("b", ".tmp file");

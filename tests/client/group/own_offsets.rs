@@ -141,7 +141,8 @@ async fn a_release_that_hangs_holds_only_its_queue_and_only_for_the_time_of_a_ha
     let new = started(cluster.member().ordered()).await;
     sleep(5 * SECOND).await;
     assert!(
-        owned(&new).len() == 1 && hook_error(&old).contains("waits for before_release: it has not returned")
+        owned(&new).len() == 1
+            && hook_error(&old).contains("waits for before_release: the callback has not returned")
     );
     sleep(7 * SECOND).await;
     assert!(owned(&new).len() == 2 && logged(&log, "before_release has not succeeded"));

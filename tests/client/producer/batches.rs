@@ -89,7 +89,7 @@ async fn nothing_is_sent_if_one_message_is_invalid_and_the_error_has_its_index()
         (Message::new("orders", ""), "message 7 of the batch: the body is empty"),
         (Message::new("orders", vec![0; 1_001]), "message 7 of the batch: the body has 1001 bytes"),
         (Message::new("orders", vec![0; 999]), "message 7 cannot be part of the batch: with its properties"),
-        (Message::new("others", "x"), "message 7 cannot be part of the batch: it has another topic"),
+        (Message::new("others", "x"), "message 7 cannot be part of the batch: its topic differs"),
     ] {
         let mut messages = messages(9);
         messages[7] = bad;

@@ -160,7 +160,7 @@ async fn a_message_that_is_no_request_has_no_reply() {
     let error = producer.reply(&message, "12 cents").await.unwrap_err();
     let expected = MessageError::NoRequest { property: "REPLY_TO_CLIENT" };
     assert!(matches!(error.kind(), SendErrorKind::InvalidMessage(error) if *error == expected), "{error}");
-    assert!(error.to_string().contains("no request"), "{error}");
+    assert!(error.to_string().contains("not a request"), "{error}");
 }
 
 #[tokio::test]

@@ -325,7 +325,7 @@ mod tests {
             ("rmq produce --embedded --socks5 a:1", ErrorKind::ArgumentConflict, "--socks5"),
             ("rmq broker --port 65536", ErrorKind::ValueValidation, "--port"),
             ("rmq produce --embedded --oneway --duplicates allow", ErrorKind::ArgumentConflict, "--oneway"),
-            ("rmq broker --fault explode", ErrorKind::ValueValidation, "\"explode\" is no fault"),
+            ("rmq broker --fault explode", ErrorKind::ValueValidation, "\"explode\" is not a known fault"),
             ("rmq broker --fault cut=up:1:fin", ErrorKind::ValueValidation, "\"up\", expected in or out"),
             ("rmq broker --topic t:many", ErrorKind::ValueValidation, "\"many\""),
         ] {

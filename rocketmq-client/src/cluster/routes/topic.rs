@@ -140,7 +140,7 @@ pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
 /// The longest random delay that is added to [`MIN_REFRESH`], so that lookups do not synchronise.
 const REFRESH_JITTER: Duration = Duration::from_secs(3);
 /// The longest interval between two periodic lookups.
-const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITTER);
+pub(crate) const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITTER);
 /// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only topics without periodic lookups exceed it.
 const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
 /// How long after its last use a topic is looked up regularly.

@@ -62,4 +62,3 @@ pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
 /// (AWS, nginx). Heartbeat responses arrive every 30 s, so only a connection that missed one reaches this
 /// limit.
 pub(crate) const IDLE_BEFORE_PROBE: Duration = Duration::from_secs(45);
-pub(crate) const MAX_SILENCE: Duration = IDLE_BEFORE_PROBE;

@@ -20,10 +20,10 @@ fn each_wrong_setting_has_its_own_error() {
     for (builder, expected) in [
         (builder(" "), "the producer group is blank"),
         (builder(&"g".repeat(121)), "the producer group has 121 characters, at most 120 are allowed"),
-        (builder("a.b"), "the producer group holds '.'; letters, digits, %, |, _ and - are allowed"),
+        (builder("a.b"), "the producer group contains '.'; letters, digits, %, |, _ and - are allowed"),
         (builder("DEFAULT_PRODUCER"), "the producer group DEFAULT_PRODUCER is reserved"),
-        (builder("g").namesrv(" ; ,"), "no name server is given"),
-        (builder("g").name_servers([]), "no name server is given"),
+        (builder("g").namesrv(" ; ,"), "no name server is configured"),
+        (builder("g").name_servers([]), "no name server is configured"),
         (
             builder("g").namesrv("a:1;b"),
             "a name server cannot be used: \"b\" is not host:port: the port is missing",
@@ -53,5 +53,5 @@ fn a_setting_of_the_client_is_refused_on_a_producer_of_an_existing_client() {
     assert!(builder().build().is_ok());
     let error = builder().transport(TransportConfig::default()).namesrv("a:1").build().unwrap_err();
     assert_eq!(error, BuildError::ClientSetting { setting: "transport" });
-    assert_eq!(error.to_string(), "transport is a setting of the client, which exists already");
+    assert_eq!(error.to_string(), "transport is a client setting: set it on the client's builder");
 }

@@ -208,7 +208,7 @@ pub(super) fn is_connection_doubtful(
 ) -> bool {
     let may_have_failed = health != Health::Healthy || !history.attempts().is_empty();
     // After a recent response, there is usually no need to inspect the connection.
-    let is_quiet = latency.lock().heard_at().is_none_or(|at| history.now() > at + probe::MAX_SILENCE);
+    let is_quiet = latency.lock().heard_at().is_none_or(|at| history.now() > at + probe::IDLE_BEFORE_PROBE);
     (spec.duplicates == Duplicates::Forbid || may_have_failed || is_quiet)
         && probe::is_doubtful(&spec.producer.client.transport, &latency.broker.peer)
 }

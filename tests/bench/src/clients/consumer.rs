@@ -85,7 +85,7 @@ fn start(
     };
     Ok(match kind {
         Kind::Consumer => {
-            let consumer = client.consumer(new_group(), topic).filter(filter);
+            let consumer = client.pop_consumer(new_group(), topic).filter(filter);
             let consumer = consumer.start(StartPosition::Earliest).build()?;
             tokio::spawn(async move { consumer.run(handlers, process).await })
         }

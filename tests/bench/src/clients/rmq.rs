@@ -100,7 +100,7 @@ mod tests {
     fn the_summary_of_the_program_is_read() {
         let text = "120 of 120 messages stored (122880 bytes) in 1.200 s, 100 messages/s\n\
                     latency ms: p50 0.105  p90 0.200  p99 0.350  p99.9 0.900  max 1.100\n\
-                    interrupted; 7 messages were not begun\n";
+                    interrupted; 7 messages were not sent\n";
         let Measurement { requests, wall_ns, p50_ns, p99_ns, .. } = read_summary(text).expect("a summary");
         assert_eq!((requests, wall_ns, p50_ns, p99_ns), (120, 1_200_000_000, 105_000, 350_000));
     }

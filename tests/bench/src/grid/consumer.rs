@@ -84,7 +84,7 @@ impl Cell<'_> {
                     .start(QueuePosition::Earliest)
             ),
             "Pull" => spawn!(client.pull_consumer(group, topic).start(QueuePosition::Earliest)),
-            "Pop" => spawn!(client.consumer(group, topic).start(StartPosition::Earliest)),
+            "Pop" => spawn!(client.pop_consumer(group, topic).start(StartPosition::Earliest)),
             kind => Err(format!("unknown consumer `{kind}`").into()),
         }
     }

@@ -7,7 +7,7 @@ use std::{collections::HashSet, time::Duration};
 use tokio::time::Instant;
 
 use crate::{
-    cluster::optional::is_unserved,
+    cluster::{optional::is_unserved, routes::MAX_REFRESH},
     consumer::{
         error::ReceiveError, fetch::buffer::LOCK_LIFE, group::member::Member, long_poll::report_failure,
         status::monitor::SourceMonitor,
@@ -129,4 +129,4 @@ const TAKEN: &str = "it is taken, and messages may be repeated";
 /// Extra time in each wait for the previous owner, for its requests and for late timers.
 const MARGIN: Duration = Duration::from_secs(2);
 /// How long a member may take to see a new route: the longest interval between route refreshes (33 s), plus a margin for the lookup and for noticing its result.
-const ROUTE_LAG: Duration = Duration::from_secs(35);
+const ROUTE_LAG: Duration = MAX_REFRESH.saturating_add(MARGIN);

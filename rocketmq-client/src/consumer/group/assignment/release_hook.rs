@@ -7,7 +7,11 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     consumer::{
-        fetch::{buffer::Phase, fetcher::Queue, hook::HookContext},
+        fetch::{
+            buffer::Phase,
+            fetcher::{Queue, SHUTDOWN_RESERVE},
+            hook::HookContext,
+        },
         group::{member::Member, released::ReleasedQueue},
     },
     runtime::futures::boxed,
@@ -69,4 +73,4 @@ async fn time_is_up(member: &Member) {
 }
 
 /// The time that the hook still gets if handlers have used up a shutdown's time: half of the last second, which `stop_time` reserves.
-const MIN_TIME: Duration = Duration::from_millis(500);
+const MIN_TIME: Duration = Duration::from_millis(SHUTDOWN_RESERVE.as_millis() as u64 / 2);
