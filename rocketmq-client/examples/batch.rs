@@ -14,7 +14,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for sent in producer.send_batches(&lines, BatchLimits::default(), SendOptions::default()).await? {
         match sent.result {
             Ok(receipt) => {
-                let (queue, offset) = (receipt.queue(), receipt.queue_offset());
+                let queue = receipt.queue();
+                let offset = receipt.queue_offset();
                 println!("messages {:?} are in {queue}, from offset {offset} on", sent.messages);
             }
             // With `Certainty::Unknown`, the broker may have stored all of these messages.

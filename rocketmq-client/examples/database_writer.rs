@@ -30,9 +30,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .build()?;
     consumer.start().await?;
 
-    let (database, began) = (watch::Sender::new(Table::default()), Instant::now());
+    let database = watch::Sender::new(Table::default());
+    let began = Instant::now();
     // One insert at a time for each of the four queues.
-    let (concurrency, max_rows) = (NonZeroUsize::try_from(4)?, NonZeroUsize::try_from(100)?);
+    let concurrency = NonZeroUsize::try_from(4)?;
+    let max_rows = NonZeroUsize::try_from(100)?;
     let wait = Duration::from_millis(50);
     let table = database.clone();
     let writing =
@@ -49,7 +51,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(report.acked, u64::from(BACKLOG));
 
     let Table { inserts, rows } = *database.borrow();
-    let (mean, rate) = (f64::from(rows) / f64::from(inserts), f64::from(rows) / elapsed.as_secs_f64());
+    let mean = f64::from(rows) / f64::from(inserts);
+    let rate = f64::from(rows) / elapsed.as_secs_f64();
     println!("{rows} rows in {inserts} inserts: {mean:.1} rows per insert, {rate:.0} rows/s");
     Ok(())
 }

@@ -46,7 +46,8 @@ fn spawn_writer(client: &Client, database: Database) -> Result<RunHandle, Box<dy
             })
         })
         .build()?;
-    let (concurrency, max_rows) = (NonZeroUsize::try_from(4)?, NonZeroUsize::try_from(100)?);
+    let concurrency = NonZeroUsize::try_from(4)?;
+    let max_rows = NonZeroUsize::try_from(100)?;
     Ok(consumer.spawn_batches(concurrency, max_rows, Duration::from_millis(50), move |batch| {
         database.clone().call(move |connection| insert(connection, &batch))
     }))

@@ -17,7 +17,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Producers are cheap to clone. Each task gets a clone, and their sends run concurrently.
     let mut tasks = JoinSet::new();
     for number in 0..100 {
-        let (orders, invoices) = (orders.clone(), invoices.clone());
+        let orders = orders.clone();
+        let invoices = invoices.clone();
         tasks.spawn(async move {
             orders.send(Message::new("orders", format!("order {number}"))).await?;
             invoices.send(Message::new("invoices", format!("invoice {number}"))).await

@@ -98,10 +98,14 @@ impl ClientCore {
     ///
     /// The first invalid setting.
     pub(crate) fn new(settings: ClientSettings) -> Result<Self, BuildError> {
-        let (name_servers, config) = (settings.checked_name_servers()?, settings.transport.clone());
-        let (addresses, namespace) = (settings.checked_addresses()?, settings.checked_namespace()?);
-        let (identity, max_reads) = (settings.checked_identity()?, settings.max_reads_per_broker);
-        let (trace_topic, propagation) = (settings.checked_trace_topic()?, settings.propagation);
+        let name_servers = settings.checked_name_servers()?;
+        let config = settings.transport.clone();
+        let addresses = settings.checked_addresses()?;
+        let namespace = settings.checked_namespace()?;
+        let identity = settings.checked_identity()?;
+        let max_reads = settings.max_reads_per_broker;
+        let trace_topic = settings.checked_trace_topic()?;
+        let propagation = settings.propagation;
         let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
         let BrokerRequests {
             transaction_checkers, replies, subscriptions, other_members, group_members, ..
@@ -112,7 +116,8 @@ impl ClientCore {
         let servers = NameServers::new(transport.clone(), name_servers);
         let routes = Routes::new(servers, addresses, namespace, tasks.clone(), log.clone());
         let trace = trace_topic.map(|topic| {
-            let (transport, keys) = (transport.clone(), UniqueKeys::at(identity.address));
+            let transport = transport.clone();
+            let keys = UniqueKeys::at(identity.address);
             Arc::new(MessageTrace::new(topic, transport, routes.clone(), tasks.clone(), keys))
         });
         let registrar = Registrar {
@@ -232,7 +237,8 @@ impl ClientCore {
         shutdown: &Shutdown,
         bound: Duration,
     ) -> ShutdownReport {
-        let (members, deadline) = (slice::from_ref(member), RequestDeadline::after(bound));
+        let members = slice::from_ref(member);
+        let deadline = RequestDeadline::after(bound);
         let shut_down = async {
             let mut report = drain(members, deadline).await;
             report.unregistered = self.registration.leave(member, deadline).await;

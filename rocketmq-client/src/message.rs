@@ -136,7 +136,8 @@ impl Message {
         name: impl Into<String>,
         value: impl Into<String>,
     ) -> Result<(), MessageError> {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         validate::property(&name, &value)?;
         self.put_property(name, value);
         Ok(())

@@ -29,7 +29,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn time_out_in(stage: Stage) -> Result<TransportError, Box<dyn Error>> {
-    let (network, signer) = (Network::new(4_096), Arc::new(ScriptedSigner::new(Readiness::Ready)));
+    let network = Network::new(4_096);
+    let signer = Arc::new(ScriptedSigner::new(Readiness::Ready));
     let mut config = TransportConfig::default();
     config.client_limit = Limit { requests: 100, bytes: 1 << 20 };
     let transport =

@@ -188,7 +188,8 @@ impl TransportConfig {
 
     /// The per-connection limits for peer-initiated requests.
     pub(crate) const fn peer_request_limits(&self) -> Limits {
-        let (limit, none) = (self.peer_request_limit, Limit { requests: u64::MAX, bytes: u64::MAX });
+        let limit = self.peer_request_limit;
+        let none = Limit { requests: u64::MAX, bytes: u64::MAX };
         Limits { client: none, peer: none, control: limit, data: limit, long_poll: limit }
     }
 

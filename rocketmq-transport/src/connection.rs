@@ -41,7 +41,8 @@ pub(crate) fn open(
     let connection = Arc::new(Connection::new(Arc::clone(&shared), &stream));
     let write_report = stream.write_report;
     let (read, write) = stream.into_halves();
-    let (peer, generation) = (inbound.peer(), shared.owner().get());
+    let peer = inbound.peer();
+    let generation = shared.owner().get();
     // Without a subscriber, tracing would pass the span to `log` as a line.
     let span = if LevelFilter::current() >= LevelFilter::INFO {
         tracing::info_span!(parent: None, "connection", %peer, generation)

@@ -52,7 +52,8 @@
 //! let server =
 //!     Server::bind_with_faults(address, Arc::new(done), ServerConfig::default(), script.clone()).await?;
 //!
-//! let (transport, peer) = (Transport::new(TransportConfig::default())?, Peer::from(server.local_addr()));
+//! let transport = Transport::new(TransportConfig::default())?;
+//! let peer = Peer::from(server.local_addr());
 //! let send = || Request { code: Code(310), header: &(), body: Bytes::new() };
 //! let soon = RequestDeadline::after(Duration::from_millis(200));
 //! let error = transport.call(&peer, send(), soon).await.expect_err("the first request is never answered");

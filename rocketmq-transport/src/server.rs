@@ -124,8 +124,9 @@ impl Server {
         config: ServerConfig,
     ) -> Self {
         let shared = ServerShared::new(responder, config);
-        let (counters, stop, tasks) =
-            (Arc::clone(&shared.counters), CancellationToken::new(), TaskTracker::new());
+        let counters = Arc::clone(&shared.counters);
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let acceptor = tasks.spawn(accept(incoming, shared, stop.clone())).abort_handle();
         Self { local_addr, counters, stop, tasks, acceptor }
     }

@@ -56,7 +56,8 @@ enum Reason {
 impl AddressMap {
     /// The address at which the peer that announces `announced` can be reached. `None` if the map has no entry for it.
     pub(super) fn get(&self, announced: &Peer) -> Option<Peer> {
-        let (host, port) = (normalized(announced.host()), announced.port());
+        let host = normalized(announced.host());
+        let port = announced.port();
         if let Some(reachable) = self.0.get(&(host.clone(), Some(port))) {
             return Some(reachable.peer.clone());
         }

@@ -62,7 +62,8 @@ impl Admin {
         group: &str,
         filter: &DeadLetterFilter,
     ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
-        let (qualified, deadline) = (&self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let qualified = &self.qualify_group(group)?;
+        let deadline = RequestDeadline::after(self.timeout);
         let topic = &*format!("{DEAD_LETTER_PREFIX}{group}");
         let route = &self.route_until(topic, deadline).await?.into_entries();
         let list = |broker: BrokerCaller| async move {
@@ -89,7 +90,8 @@ impl DeadLetterFilter {
         queue: &MessageQueue,
         found: &mut FoundMessages,
     ) -> Result<(), AdminError> {
-        let (mut offset, mut end) = (self.first_offset(broker, queue).await?, i64::MAX);
+        let mut offset = self.first_offset(broker, queue).await?;
+        let mut end = i64::MAX;
         while offset < end && !found.is_truncated {
             let page = broker.page(queue, offset).await?;
             broker.renew();

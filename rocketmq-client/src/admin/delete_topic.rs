@@ -59,7 +59,8 @@ impl Admin {
         topic: &str,
     ) -> Result<Vec<BrokerOutcome<Vec<QueueRange>>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
-        let (targets, topic) = (self.targets_of_topic(topic, deadline).await?, &*self.qualify(topic));
+        let targets = self.targets_of_topic(topic, deadline).await?;
+        let topic = &*self.qualify(topic);
         Ok(self
             .fan_out(
                 targets,
@@ -118,7 +119,8 @@ impl Admin {
         } else if !others.is_empty() {
             self.require_cluster_deletion(&route.failures, deadline).await?;
         }
-        let (targets, topic) = (selected.into_iter().map(Target::from).collect(), &*self.qualify(topic));
+        let targets = selected.into_iter().map(Target::from).collect();
+        let topic = &*self.qualify(topic);
         let brokers = self.fan_out(targets, deadline, |broker| delete_at(broker, topic)).await;
         let mut name_server_failures = Vec::new();
         if brokers.iter().all(|outcome| outcome.result.is_ok()) {

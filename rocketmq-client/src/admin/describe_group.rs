@@ -147,7 +147,8 @@ impl GroupReader {
             broker.count_dead_letters(group),
             members
         );
-        let (options, (queues, delivered_per_second)) = (groups?.get(group).map(GroupOptions::of), queues?);
+        let options = groups?.get(group).map(GroupOptions::of);
+        let (queues, delivered_per_second) = queues?;
         Ok(GroupAtBroker {
             options,
             member_ids: connections.member_ids(),
@@ -223,7 +224,8 @@ impl GroupReader {
         topic: &str,
         listed: &[GroupQueue],
     ) -> Result<Vec<GroupQueue>, AdminError> {
-        let (name, route) = (broker.admin.strip(topic), cell(&self.routes, topic));
+        let name = broker.admin.strip(topic);
+        let route = cell(&self.routes, topic);
         let route =
             route.get_or_init(|| broker.admin.route_if_any(&name, broker.deadline())).await.clone()?;
         let queues = route.iter().find(|known| *known.name == *broker.name).map_or(0, TopicBroker::queues);

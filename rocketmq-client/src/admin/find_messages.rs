@@ -201,7 +201,8 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
     };
     let mut retry =
         BrokerRetry::new(&query.routes, &query.topic, &broker.name, broker.peer.clone(), query.deadline);
-    let (limit, frame) = (query.key_kind.max_records(), broker.admin.client.config.max_frame_bytes);
+    let limit = query.key_kind.max_records();
+    let frame = broker.admin.client.config.max_frame_bytes;
     let fitting =
         |bytes: usize| u8::try_from(frame.saturating_sub(bytes) / MAX_RECORD_BYTES).unwrap_or(u8::MAX);
     let read = |body: Bytes, asked: u8| {

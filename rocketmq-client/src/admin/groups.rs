@@ -97,7 +97,8 @@ impl Admin {
         options: GroupOptions,
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<()>>, AdminError> {
-        let (name, deadline) = (&self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let name = &self.qualify_group(group)?;
+        let deadline = RequestDeadline::after(self.timeout);
         let (targets, retry_topic) =
             tokio::try_join!(self.targets(brokers, deadline), self.retry_topic(group, deadline))?;
         let write = &GroupWrite { name, change: options.into(), retry_topic };
@@ -129,7 +130,8 @@ impl Admin {
         change: GroupChange,
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<GroupUpdate>>, AdminError> {
-        let (name, deadline) = (&self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let name = &self.qualify_group(group)?;
+        let deadline = RequestDeadline::after(self.timeout);
         let (targets, retry_topic) =
             tokio::try_join!(self.targets(brokers, deadline), self.retry_topic(group, deadline))?;
         let write = &GroupWrite { name, change, retry_topic };
@@ -221,10 +223,8 @@ impl GroupWrite<'_> {
     async fn enlarge_retry_topic(&self, broker: &BrokerCaller, queues: u32) -> Result<(), AdminError> {
         let known = self.retry_topic.iter().find(|topic| *topic.name == *broker.name);
         let Some(known) = known.filter(|topic| topic.read_queues < queues) else { return Ok(()) };
-        let (topic, queues) = (
-            format!("{RETRY_PREFIX}{}", self.name),
-            queues.max(known.write_queues).try_into().unwrap_or(i32::MAX),
-        );
+        let topic = format!("{RETRY_PREFIX}{}", self.name);
+        let queues = queues.max(known.write_queues).try_into().unwrap_or(i32::MAX);
         let config = broker.topic_config(&topic).await.or_else(AdminError::unless_answered)?;
         let mut config = config.unwrap_or_else(|| new_topic(&topic, queues));
         (config.read_queue_nums, config.write_queue_nums) = (queues, queues);
@@ -233,7 +233,8 @@ impl GroupWrite<'_> {
 }
 
 async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {
-    let (groups, broker) = (broker.call(&GetAllGroups).await?, &broker);
+    let groups = broker.call(&GetAllGroups).await?;
+    let broker = &broker;
     let mut reads = Vec::new();
     for (group, settings) in &groups {
         let Some(name) = broker.admin.client.routes.namespace().strip(group) else { continue };

@@ -281,8 +281,9 @@ impl Admin {
         operation: &Arc<O>,
         deadline: RequestDeadline,
     ) -> impl Future<Output = Result<O::Response, OperationError>> + Send + use<O> {
-        let (transport, peer, operation) =
-            (self.client.transport.clone(), peer.clone(), Arc::clone(operation));
+        let transport = self.client.transport.clone();
+        let peer = peer.clone();
+        let operation = Arc::clone(operation);
         let mut options = CallOptions::from(deadline);
         options.admission = Admission::Wait;
         async move { operation::call(&transport, &peer, &*operation, Bytes::new(), options).await }

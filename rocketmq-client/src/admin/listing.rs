@@ -37,8 +37,11 @@ impl<T: Send + 'static> Listing<T> {
     where
         F: Future<Output = Result<Parsed<T>, OperationError>> + Send + 'static,
     {
-        let (began, mut limit) = (Instant::now(), None);
-        let (mut queries, mut entries, mut response_time) = (NameServerQueries::new(), Vec::new(), None);
+        let began = Instant::now();
+        let mut limit = None;
+        let mut queries = NameServerQueries::new();
+        let mut entries = Vec::new();
+        let mut response_time = None;
         let unreadable = move |reason| OperationError::Unreadable { content, reason };
         for (peer, response) in requests {
             queries.ask(peer, async move { response.await?.map_err(unreadable) });

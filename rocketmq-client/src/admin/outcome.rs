@@ -157,8 +157,10 @@ impl BrokerCaller {
 
     /// A queue of `topic`, whose name includes the namespace.
     pub(super) fn queue<'a>(&'a self, topic: &'a str, queue_id: i32) -> QueueOffsets<'a> {
-        let (client, options) = (&self.admin.client, self.options());
-        let (transport, log) = (&client.transport, &client.log);
+        let client = &self.admin.client;
+        let options = self.options();
+        let transport = &client.transport;
+        let log = &client.log;
         QueueOffsets {
             transport,
             log,

@@ -53,8 +53,10 @@ impl Admin {
     /// Cancel safe.
     pub async fn read_queue(&self, queue: &MessageQueue, offset: i64) -> Result<QueuePage, AdminError> {
         validate::existing_topic(queue.topic()).map_err(AdminError::InvalidTopic)?;
-        let (routes, deadline) = (&self.client.routes, RequestDeadline::after(self.timeout));
-        let (topic, name) = (Arc::from(queue.topic()), Arc::clone(queue.shared_broker()));
+        let routes = &self.client.routes;
+        let deadline = RequestDeadline::after(self.timeout);
+        let topic = Arc::from(queue.topic());
+        let name = Arc::clone(queue.shared_broker());
         // The route is cached, since a reader calls this for each page.
         let has_master = |_: &TopicRoute| routes.master(&topic, &name).is_some();
         if let Err(error) = routes.whole(&topic, TimeLimit::Call(self.timeout), &has_master).await {
@@ -105,7 +107,8 @@ impl BrokerCaller {
     }
 
     fn page_request(&self, queue: &MessageQueue, queue_offset: i64) -> PullRequest<'_> {
-        let (topic, queue_id) = (self.admin.qualify(queue.topic()), queue.id().cast_signed());
+        let topic = self.admin.qualify(queue.topic());
+        let queue_id = queue.id().cast_signed();
         PullRequest {
             max_messages: PAGE_RECORDS,
             ..PullRequest::new(TOOLS_GROUP.into(), topic, &self.name, queue_id, queue_offset)

@@ -135,7 +135,8 @@ impl Admin {
         mode: ResendMode,
         progress: impl Fn(&ReceivedMessage, &Result<(), AdminError>) + Sync,
     ) -> Result<Vec<BrokerOutcome<ResentLetters>>, AdminError> {
-        let (qualified, deadline) = (self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let qualified = self.qualify_group(group)?;
+        let deadline = RequestDeadline::after(self.timeout);
         let route = self.targets_of_topic(&format!("{DEAD_LETTER_PREFIX}{group}"), deadline).await?;
         let brokers = letters.iter().map(|letter| letter.queue().broker()).collect::<BTreeSet<_>>();
         let target = |name: &str| {

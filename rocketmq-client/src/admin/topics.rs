@@ -65,13 +65,15 @@ impl Admin {
     ) -> Result<Vec<Arc<str>>, AdminError> {
         let change = TopicChange::from(options.into());
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
-        let (deadline, name) = (RequestDeadline::after(self.timeout), &*self.qualify(topic));
+        let deadline = RequestDeadline::after(self.timeout);
+        let name = &*self.qualify(topic);
         let create = |broker: BrokerCaller| async move {
             // A user may have permission to create a topic, but not to read its settings.
             let before = broker.topic_config(name).await.or_else(AdminError::unless_answered)?;
             broker.change_topic(name, before, change).await
         };
-        let (mut created, mut failures) = (Vec::new(), Vec::new());
+        let mut created = Vec::new();
+        let mut failures = Vec::new();
         for outcome in self.fan_out(self.targets(brokers, deadline).await?, deadline, create).await {
             match outcome.result {
                 Ok(_) => created.push(outcome.broker),
@@ -124,7 +126,8 @@ impl Admin {
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<TopicUpdate>>, AdminError> {
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
-        let (deadline, name) = (RequestDeadline::after(self.timeout), &*self.qualify(topic));
+        let deadline = RequestDeadline::after(self.timeout);
+        let name = &*self.qualify(topic);
         let targets = match brokers {
             BrokerSelection::All => self.targets_of_topic(topic, deadline).await?,
             selected => self.targets(selected, deadline).await?,

@@ -138,7 +138,8 @@ async fn first_response<F: Future, W: Future<Output = ()>>(
 ) -> (F::Output, bool, Instant) {
     let mut requests = FuturesUnordered::new();
     loop {
-        let (is_repeat, sent) = (!requests.is_empty(), Instant::now());
+        let is_repeat = !requests.is_empty();
+        let sent = Instant::now();
         requests.push(send().map(move |result| (result, is_repeat, sent)));
         let next_repeat = async {
             sleep(spread(patience)).await;

@@ -41,7 +41,10 @@ impl KeyQuery {
         max_records: u8,
         select: impl Fn(Bytes) -> Result<Option<T>, OperationError>,
     ) -> Result<Option<T>, PeerFailure> {
-        let (mut key_kind, mut pauses, mut final_at, select) = (self.key_kind, RETRY_PAUSES, None, &select);
+        let mut key_kind = self.key_kind;
+        let mut pauses = RETRY_PAUSES;
+        let mut final_at = None;
+        let select = &select;
         loop {
             match retry
                 .run(|peer| async move { select(self.send(&peer, key_kind, max_records).await?) })

@@ -78,7 +78,8 @@ impl<'a> MessageCopy<'a> {
             Some(stored) => (stored.bytes.clone(), stored.sys_flag & COMPRESSION_BITS),
             None => compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0)),
         };
-        let (group, original_topic) = (namespace.qualify(group), namespace.qualify(message.topic()));
+        let group = namespace.qualify(group);
+        let original_topic = namespace.qualify(message.topic());
         Some(Self { message, group, original_topic, body, sys_flag })
     }
 
@@ -112,7 +113,8 @@ impl<'a> MessageCopy<'a> {
     }
 
     fn request<'r>(&'r self, broker: &'r str, target: CopyTarget) -> SendCopy<'r> {
-        let (group, attempt) = (&*self.group, self.message.attempt());
+        let group = &*self.group;
+        let attempt = self.message.attempt();
         let (topic, retries) = match target {
             CopyTarget::Retry { .. } | CopyTarget::DeadLetters => {
                 (format!("{RETRY_PREFIX}{group}").into(), attempt)
@@ -143,7 +145,8 @@ impl<'a> MessageCopy<'a> {
     }
 
     fn properties(&self, target: CopyTarget) -> String {
-        let (message, mut text) = (self.message, String::new());
+        let message = self.message;
+        let mut text = String::new();
         let mut push = |name: &str, value: &str| properties::push(&mut text, name, [value]);
         message.properties().filter(|(name, _)| is_copied(name)).for_each(|(name, value)| push(name, value));
         push(UNIQ_KEY, message.message_id());

@@ -63,7 +63,8 @@ impl<'a> QueueOffsets<'a> {
 
     /// Builds a request header for this queue, without a timestamp.
     pub(crate) const fn header<const CODE: i32>(&self) -> OffsetRequest<'_, CODE> {
-        let (topic, broker) = (Cow::Borrowed(self.topic), Cow::Borrowed(self.broker));
+        let topic = Cow::Borrowed(self.topic);
+        let broker = Cow::Borrowed(self.broker);
         OffsetRequest { topic, queue_id: self.queue_id, timestamp: None, boundary: None, broker }
     }
 
@@ -82,7 +83,9 @@ impl<'a> QueueOffsets<'a> {
         otherwise: Uncommitted,
     ) -> BoxFuture<'f, Result<Option<i64>, OperationError>> {
         boxed(async move {
-            let (topic, queue_id, broker) = (self.topic.into(), self.queue_id, self.broker.into());
+            let topic = self.topic.into();
+            let queue_id = self.queue_id;
+            let broker = self.broker.into();
             let (offset, version) = self
                 .call(&CommittedOffset { group: group.into(), topic, queue_id, otherwise, broker })
                 .await?;
@@ -95,7 +98,8 @@ impl<'a> QueueOffsets<'a> {
                 Err(error) if may_pass(&error) && !is_unanswered(&error) => Err(error),
                 Err(error) => {
                     if self.log.is_first(Feature::NO_OFFSET, self.broker) {
-                        let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
+                        let broker = Excerpt::name(self.broker);
+                        let topic = Excerpt::name(self.topic);
                         tracing::warn!(target: "rocketmq::compatibility", %broker, %topic, group, %error, "the broker does not tell no offset from offset 0: a new group begins at the first message, whatever its start");
                     }
                     Ok(offset)
@@ -243,7 +247,10 @@ impl<'a> QueueOffsets<'a> {
     /// Returns the offset range of the messages stored before `time_ms`. Finds its end by reading single messages: an exponential search from `near`, then a binary search.
     fn stored_before(&self, time_ms: i64, near: i64) -> BoxFuture<'_, Result<Range<i64>, OperationError>> {
         boxed(async move {
-            let (mut low, mut high, mut next, mut step) = (0, i64::MAX, near, 1_i64);
+            let mut low = 0;
+            let mut high = i64::MAX;
+            let mut next = near;
+            let mut step = 1_i64;
             loop {
                 let (stored_ms, queue) = self.store_time(TOOLS_GROUP, next).await?;
                 (low, high) = (low.max(queue.start), high.min(queue.end));
@@ -297,7 +304,8 @@ impl<'a> QueueOffsets<'a> {
             return Err(error);
         }
         if self.log.is_first(Feature::EXACT_SEARCH, self.broker) {
-            let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
+            let broker = Excerpt::name(self.broker);
+            let topic = Excerpt::name(self.topic);
             tracing::warn!(target: "rocketmq::compatibility", %broker, %topic, %error, "offsets by time are not exact: the broker is old, and its messages cannot be read as TOOLS_CONSUMER");
         }
         Ok(())

@@ -86,7 +86,8 @@ mod tests {
     #[tokio::test]
     async fn a_change_of_members_and_a_malformed_reply_are_confirmed_and_an_unsupported_request_is_refused() {
         let requests = BrokerRequests::default();
-        let (peer, limits) = ("a:1".parse().unwrap(), FrameLimits::default());
+        let peer = "a:1".parse().unwrap();
+        let limits = FrameLimits::default();
         for (code, status) in [(40, 0), (221, 3), (307, 3), (309, 3), (326, 0), (9_999, 3)] {
             let request = Request { code: Code(code), header: &(), body: Bytes::new() };
             let frame = request.encode(Opaque(1), EncodeOptions::default(), &limits).unwrap();

@@ -213,7 +213,8 @@ impl Registration {
             table.brokers.entry(peer.clone()).or_insert_with(|| Arc::new(BrokerHandle::new(peer.clone())));
         }
         let changed = table.brokers.values().filter(|broker| {
-            let (desired, mut input) = (desired.remove(&broker.peer), broker.input());
+            let desired = desired.remove(&broker.peer);
+            let mut input = broker.input();
             input.is_used = desired.is_some();
             mem::replace(&mut input.desired, desired.unwrap_or_default()) != input.desired
         });

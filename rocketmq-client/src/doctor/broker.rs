@@ -104,7 +104,8 @@ async fn greet(
     peer: &Peer,
     server: &AnnouncedServer,
 ) -> Result<(Command, Option<OperationError>), OperationError> {
-    let (topic, broker) = (probe.topic().unwrap_or_default().into(), server.broker.as_str().into());
+    let topic = probe.topic().unwrap_or_default().into();
+    let broker = server.broker.as_str().into();
     let offset = MaxOffset { topic, queue_id: 0, timestamp: None, boundary: None, broker };
     // A proxy forwards the offset request to the broker. Reading a broker's statistics needs no permission.
     let request =

@@ -25,7 +25,8 @@ pub(super) async fn check(
 
 async fn check_master(probe: &Probe, group: &str, server: &AnnouncedServer) -> Vec<Check> {
     let mut list = Checklist::new(format_args!("producer group {group}"));
-    let (routes, broker) = (&probe.client.routes, &server.broker);
+    let routes = &probe.client.routes;
+    let broker = &server.broker;
     let Some(peer) = routes.addresses().reachable(&server.address).filter(|_| !server.is_proxy) else {
         list.skipped(STEP, format_args!("{broker}: this check needs the broker's own address, not a proxy"));
         return list.checks;

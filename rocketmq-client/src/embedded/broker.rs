@@ -285,8 +285,10 @@ impl EmbeddedBroker {
     }
 
     fn stored_message(&self, topic: &Arc<str>, message: &RetainedMessage) -> StoredMessage {
-        let (position, content) = (message.position, &message.content);
-        let (name, server) = (&self.names[position.broker], &self.servers[position.broker]);
+        let position = message.position;
+        let content = &message.content;
+        let name = &self.names[position.broker];
+        let server = &self.servers[position.broker];
         let properties = properties::decode(&content.properties);
         let properties: BTreeMap<_, _> =
             properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();

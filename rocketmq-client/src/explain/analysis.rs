@@ -106,7 +106,8 @@ impl Analysis {
     /// The index of the group of `failure`, which is created if it is new.
     fn index(&mut self, failure: &Failure) -> usize {
         let cause = diagnosis::cause(failure);
-        let (broker, peer) = (failure.broker.clone(), failure.peer.clone());
+        let broker = failure.broker.clone();
+        let peer = failure.peer.clone();
         let mut key = GroupKey { cause: cause.id, broker, peer, stage: failure.stage };
         if self.groups.len() >= MAX_NAMED_GROUPS && !self.indices.contains_key(&key) {
             (key.broker, key.peer) = (Some("(other brokers)".to_owned()), None);

@@ -9,7 +9,8 @@ use super::{
 };
 
 pub(super) fn cause(failure: &Failure) -> Cause {
-    let (code, reason) = (failure.code, failure.reason.to_ascii_lowercase());
+    let code = failure.code;
+    let reason = failure.reason.to_ascii_lowercase();
     let holds = |sign: &Sign| match *sign {
         Sign::Text(texts) => texts.iter().any(|text| reason.contains(text)),
         Sign::Status(codes) => status(&reason).is_some_and(|status| codes.contains(&status)),

@@ -97,7 +97,8 @@ fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
 /// Reads ` (STAGE N ms, STAGE N ms)` at the start of `text`. Returns the rest, too.
 fn times(text: &str) -> ([Option<u64>; TIMES.len()], &str) {
     let read = || {
-        let ((list, rest), mut times) = (text.strip_prefix(" (")?.split_once(')')?, [None; TIMES.len()]);
+        let (list, rest) = text.strip_prefix(" (")?.split_once(')')?;
+        let mut times = [None; TIMES.len()];
         for entry in list.split(", ") {
             let (name, ms) = entry.strip_suffix(" ms")?.split_once(' ')?;
             times[TIMES.iter().position(|(known, _)| *known == name)?] = Some(ms.parse().ok()?);

@@ -84,7 +84,8 @@ fn related(finding: &Finding<'_>, remedy: &str) -> String {
 
 /// The warning that the report is incomplete, if it is.
 pub(super) fn unreadable(summary: &LogSummary) -> Option<String> {
-    let (lines, first) = (counted(summary.unreadable_lines, "line"), summary.first_unreadable.as_ref()?);
+    let lines = counted(summary.unreadable_lines, "line");
+    let first = summary.first_unreadable.as_ref()?;
     Some(format!("{lines} cannot be read, so this report may be missing failures. The first is {first}."))
 }
 

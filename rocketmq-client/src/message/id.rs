@@ -53,7 +53,8 @@ impl MessageId {
     pub fn created_at(&self, near: SystemTime) -> SystemTime {
         let near = near.duration_since(UNIX_EPOCH).unwrap_or_default();
         let near_ms = u64::try_from(near.as_millis()).unwrap_or(u64::MAX);
-        let (month, since_month) = (start_of_month(near_ms), u64::from(self.since_month_ms));
+        let month = start_of_month(near_ms);
+        let since_month = u64::from(self.since_month_ms);
         let is_in_month = month.saturating_add(since_month) <= near_ms.saturating_add(MILLIS_A_DAY);
         let month = if is_in_month { month } else { start_of_month(month.saturating_sub(1)) };
         UNIX_EPOCH + Duration::from_millis(month) + Duration::from_millis(since_month)
@@ -126,7 +127,8 @@ impl FromStr for OffsetMessageId {
     fn from_str(text: &str) -> Result<Self, MessageIdError> {
         let (address, rest) = parse(text)?;
         let mut rest = &rest[..];
-        let (port, log_offset) = (rest.get_u32(), rest.get_i64());
+        let port = rest.get_u32();
+        let log_offset = rest.get_i64();
         let port = u16::try_from(port).map_err(|_| MessageIdError::new(text, Reason::Port(port)))?;
         if log_offset < 0 {
             return Err(MessageIdError::new(text, Reason::LogOffset(log_offset)));
@@ -229,7 +231,8 @@ mod tests {
     #[test]
     fn an_id_was_created_in_the_month_before_a_time_or_within_a_day_after_it() {
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        let (day, march) = (24 * 3_600, 1_772_323_200);
+        let day = 24 * 3_600;
+        let march = 1_772_323_200;
         for (since_month, near, created) in [
             (5, march + 5, march + 5),
             // Stored in March, created on the last of February.

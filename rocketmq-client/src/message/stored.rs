@@ -123,7 +123,8 @@ impl<'a> BorrowedRecord<'a> {
         record.try_get_i32()?;
         let queue_id = record.try_get_i32()?;
         let flag = record.try_get_i32()?;
-        let (queue_offset, log_offset) = (record.try_get_i64()?, record.try_get_i64()?);
+        let queue_offset = record.try_get_i64()?;
+        let log_offset = record.try_get_i64()?;
         let sys_flag = record.try_get_i32()?;
         let fields = Self {
             queue_id: value("queueId", queue_id.into())?,
@@ -162,7 +163,8 @@ impl<'a> BorrowedRecord<'a> {
 impl From<&StoredRecord> for Vec<u8> {
     fn from(record: &StoredRecord) -> Self {
         let mut out = Self::new();
-        let (born_v6, store_v6) = (record.born_host.is_ipv6(), record.store_host.is_ipv6());
+        let born_v6 = record.born_host.is_ipv6();
+        let store_v6 = record.store_host.is_ipv6();
         let sys_flag = (record.sys_flag & !(BORN_HOST_V6 | STORE_HOST_V6))
             | if born_v6 { BORN_HOST_V6 } else { 0 }
             | if store_v6 { STORE_HOST_V6 } else { 0 };

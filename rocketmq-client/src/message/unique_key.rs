@@ -103,7 +103,8 @@ impl UniqueKeys {
     /// Generates `count` ids at `now`.
     pub(crate) fn several(&self, count: usize, now: Instant) -> Vec<UniqueKey> {
         // The counter wraps around.
-        let (time, first) = (self.time(now), self.counter.fetch_add(count as u16, Ordering::Relaxed));
+        let time = self.time(now);
+        let first = self.counter.fetch_add(count as u16, Ordering::Relaxed);
         (0..count).map(|index| self.key(time, first.wrapping_add(index as u16))).collect()
     }
 
@@ -159,7 +160,9 @@ mod tests {
     #[test]
     fn ids_of_two_generators_and_of_many_threads_differ() {
         let make = |discriminator| UniqueKeys::new(Ipv4Addr::LOCALHOST.into(), discriminator, Duration::ZERO);
-        let (first, second, now) = (make(1), make(2), Instant::now());
+        let first = make(1);
+        let second = make(2);
+        let now = Instant::now();
         let ids = std::thread::scope(|scope| {
             let threads: Vec<_> = [&first, &first, &second]
                 .map(|keys| {

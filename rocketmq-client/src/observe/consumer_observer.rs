@@ -47,7 +47,8 @@ pub(crate) struct DetachedOperation {
 
 impl ConsumerObserver {
     pub(crate) fn new(topic: &Arc<str>, group: &Arc<str>, process_level: Level) -> Self {
-        let (topic, group) = (Arc::clone(topic), Arc::clone(group));
+        let topic = Arc::clone(topic);
+        let group = Arc::clone(group);
         let metrics = ConsumerMetrics::new(Arc::clone(&topic), Arc::clone(&group));
         Self(Arc::new(ObservedConsumer { topic, group, process_level, metrics }))
     }

@@ -81,7 +81,8 @@ impl FailureLogger {
     /// Creates a logger for `transport`'s requests. Aggregated lines are written by a task spawned on
     /// `tasks`.
     pub(crate) fn new(transport: Transport, addresses: AddressTranslation, tasks: BackgroundTasks) -> Self {
-        let (throttle, repeated) = (LogThrottle::new(), LoggedBrokers::default());
+        let throttle = LogThrottle::new();
+        let repeated = LoggedBrokers::default();
         Self(Arc::new(LoggerState {
             throttle,
             repeated,

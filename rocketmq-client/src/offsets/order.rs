@@ -17,7 +17,8 @@ pub(super) struct DistinctQueues {
 
 impl FromIterator<MessageQueue> for DistinctQueues {
     fn from_iter<I: IntoIterator<Item = MessageQueue>>(requested: I) -> Self {
-        let (mut distinct, mut known) = (Self::default(), HashMap::new());
+        let mut distinct = Self::default();
+        let mut known = HashMap::new();
         for queue in requested {
             let index = *known.entry(queue).or_insert_with_key(|queue| {
                 distinct.queues.push(queue.clone());

@@ -86,7 +86,8 @@ impl QueueReader {
     ///
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
-        let (routes, topic) = (&self.client.routes, queue.shared_topic());
+        let routes = &self.client.routes;
+        let topic = queue.shared_topic();
         let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline());
         if !self.operation.is_read() {
             // A retried commit could overwrite a later one.
@@ -159,7 +160,9 @@ impl QueueReader {
     /// Whether the broker of `queue` has left the route, and its connection to `peer` has closed. A new
     /// connection could reach a different broker.
     fn has_lost(&self, queue: &MessageQueue, peer: &Peer) -> bool {
-        let (routes, topic, broker) = (&self.client.routes, queue.topic(), queue.broker());
+        let routes = &self.client.routes;
+        let topic = queue.topic();
+        let broker = queue.broker();
         // Only consumers call brokers that have left the route.
         self.group.is_some()
             && routes.reader(topic, broker, BrokerData::MASTER).is_none()
@@ -172,7 +175,8 @@ impl QueueReader {
         queue: &MessageQueue,
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
-        let (namespace, sent) = (self.client.routes.namespace(), Instant::now());
+        let namespace = self.client.routes.namespace();
+        let sent = Instant::now();
         // The permit is only shared if the request gets no response, so allocate the `Arc` lazily.
         let permit = LazyLock::new(|| Arc::new(permit));
         let options = self.limit.apply(call_options(self.deadline()));
@@ -203,8 +207,11 @@ impl QueueReader {
                 at.committed(&namespace.qualify(group), *otherwise).await
             }
             OffsetOperation::Commit { group, offsets } => {
-                let (group, offset) = (namespace.qualify(group), offsets[queue]);
-                let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
+                let group = namespace.qualify(group);
+                let offset = offsets[queue];
+                let topic = at.topic.into();
+                let queue_id = at.queue_id;
+                let broker = at.broker.into();
                 let confirmed = at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await?;
                 self.committed.lock().insert(queue.clone().with_id(0), peer.clone());
                 Ok(confirmed)

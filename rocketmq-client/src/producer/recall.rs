@@ -141,8 +141,8 @@ impl Producer {
 async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -> Result<(), RecallError> {
     let client = &producer.client;
     let RecallHandle { topic, broker, .. } = message;
-    let (namespace, deadline) =
-        (client.routes.namespace(), RequestDeadline::after(producer.settings.timeout));
+    let namespace = client.routes.namespace();
+    let deadline = RequestDeadline::after(producer.settings.timeout);
     let topic: Arc<str> = namespace.strip(&topic).unwrap_or(Cow::Borrowed(&topic)).into();
     let on_outage = on_outage(producer.settings.when_unreachable, producer.settings.attempts);
     let look_up = || client.routes.publish(&topic, deadline);

@@ -152,7 +152,8 @@ fn reply_message(
 ) -> Result<Message, MessageError> {
     let property =
         |name: &'static str| request.property(name).ok_or(MessageError::NoRequest { property: name });
-    let (client, correlation_id) = (property(REPLY_TO_CLIENT)?, property(CORRELATION_ID)?);
+    let client = property(REPLY_TO_CLIENT)?;
+    let correlation_id = property(CORRELATION_ID)?;
     let reply = Message::new(reply_topic(property(CLUSTER)?), body);
     let mut reply =
         properties.into_iter().try_fold(reply, |reply, (name, value)| reply.with_property(name, value))?;

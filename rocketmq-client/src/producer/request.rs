@@ -81,7 +81,8 @@ async fn request(
     mut message: Message,
     mut options: SendOptions,
 ) -> Result<ReceivedMessage, RequestError> {
-    let (client, now) = (&producer.client, Instant::now());
+    let client = &producer.client;
+    let now = Instant::now();
     let deadline = options.deadline.unwrap_or_else(|| RequestDeadline::from(now, producer.settings.timeout));
     options.deadline = Some(deadline);
     let correlation_id = producer.keys.next(now);
@@ -138,7 +139,8 @@ async fn without_reply(spec: &SendSpec<'_>, observed: ObservedSend<'_>) -> Reque
 /// Registers the client with the brokers that may forward the reply. The wait is limited to a quarter of the remaining time, so that an unresponsive broker cannot use up the request's budget.
 async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
     let SendSpec { producer, message, deadline, .. } = spec;
-    let (routes, registration) = (&producer.client.routes, &producer.client.registration);
+    let routes = &producer.client.routes;
+    let registration = &producer.client.registration;
     let brokers_of = |topic: &Arc<str>, route: &PublishRoute| {
         registration.keep_topic(&producer.member, topic, Purpose::Replies);
         reachable(producer, route)

@@ -120,7 +120,8 @@ pub(super) async fn resolve(
     };
     outcome.map_err(|kind| {
         let UnknownMessage { topic, message_id, .. } = message;
-        let (elapsed, budget) = (began.elapsed(), deadline.budget());
+        let elapsed = began.elapsed();
+        let budget = deadline.budget();
         ResolveError::new(ResolveReport { kind, topic, message_id, elapsed, budget })
     })
 }
@@ -148,7 +149,8 @@ impl ResolveState<'_> {
         for broker in self.candidates().await? {
             queries.spawn(boxed(BrokerQuery { query: query.clone(), broker }.run()));
         }
-        let (mut not_found, mut failures) = (Vec::new(), Vec::new());
+        let mut not_found = Vec::new();
+        let mut failures = Vec::new();
         while let Some(ended) = queries.join_next().await {
             match joined(ended) {
                 Some((_, Ok(Some(copy)))) => return Ok(Resolution::Stored(copy)),
@@ -192,7 +194,8 @@ impl ResolveState<'_> {
         if let Candidates::Brokers(brokers) = &self.message.candidates {
             return Ok(brokers.clone());
         }
-        let (routes, topic) = (&self.producer.client.routes, &self.message.topic);
+        let routes = &self.producer.client.routes;
+        let topic = &self.message.topic;
         let route = routes.publish(topic, self.deadline).await;
         // A topic that is closed for writing may still have the message.
         let brokers = routes.brokers(topic);

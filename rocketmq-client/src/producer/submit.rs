@@ -177,7 +177,8 @@ type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Option<F
 impl<'p> Submission<'p> {
     /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key still has in another queue.
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
-        let (producer, batcher) = (self.producer, &self.producer.batcher);
+        let producer = self.producer;
+        let batcher = &self.producer.batcher;
         let mut permit = Some(batcher.permits.take(batch::size_bound(&message)).await);
         let mut turns = HeldTurns::default();
         loop {
@@ -238,7 +239,8 @@ impl<'p> Submission<'p> {
         turns: &HeldTurns,
         now: Instant,
     ) -> JoinAttempt {
-        let (producer, batcher) = (self.producer, &self.producer.batcher);
+        let producer = self.producer;
+        let batcher = &self.producer.batcher;
         let refuse = |message, kind| Ok(Err(self.refuse(message, Stage::Admission, kind)));
         // Taken before the check, so that a later shutdown waits for this message.
         let in_progress = producer.member.begin();

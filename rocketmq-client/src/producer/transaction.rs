@@ -155,7 +155,8 @@ impl Transaction {
         let peer = &self.send(&end).await?;
         if let (Some(trace), Some(message)) = (&producer.client.trace, traced) {
             let keys = message.keys().iter().map(String::as_str).collect();
-            let (group, tag) = (producer.member.group(), message.tag());
+            let group = producer.member.group();
+            let tag = message.tag();
             trace.add(TransactionTrace { group, topic, tag, keys, broker: peer, end: &end });
         }
         Ok(())

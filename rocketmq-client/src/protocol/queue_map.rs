@@ -38,7 +38,8 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for QueueMap<V> {
 /// Writes `body` with the keys of its [`QueueMap`]s as objects. No other key may begin with a brace.
 pub(super) fn to_json_with_object_keys(body: &impl Serialize) -> Bytes {
     let standard = serde_json::to_string(body).expect("such a body can always be written");
-    let (mut rest, mut json) = (standard.as_str(), String::with_capacity(standard.len()));
+    let mut rest = standard.as_str();
+    let mut json = String::with_capacity(standard.len());
     while let Some(start) = rest.find('"') {
         let mut strings = serde_json::Deserializer::from_str(&rest[start..]).into_iter::<String>();
         let text = strings.next().and_then(Result::ok).expect("outside of a string, a quote begins one");

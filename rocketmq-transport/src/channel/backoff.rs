@@ -124,7 +124,8 @@ impl Backoff {
         } else if let Some(Failure { cause, at, is_retired }) = failure(connection, config, now) {
             let is_first = self.failures == 0 && self.unresponsive.is_none();
             let first = self.unresponsive.map_or(shared.owner(), |unresponsive| unresponsive.first);
-            let (remote, was_lost) = (connection.remote, !is_retired);
+            let remote = connection.remote;
+            let was_lost = !is_retired;
             self.unresponsive = Some(Unresponsive { first, failed_at: at, remote, was_lost });
             if !(is_first && is_retired) {
                 self.fail(Arc::new(cause), at, config);

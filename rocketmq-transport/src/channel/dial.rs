@@ -42,7 +42,8 @@ pub(super) fn start(channel: &Arc<Channel>, dial: NewDial) {
 
 async fn run(guard: DialGuard) {
     let Some(channel) = guard.channel.upgrade() else { return };
-    let (connector, peer) = (Arc::clone(&channel.deps.connector), channel.peer.clone());
+    let connector = Arc::clone(&channel.deps.connector);
+    let peer = channel.peer.clone();
     let deadline = RequestDeadline::after(channel.deps.config.connect_timeout);
     let avoid = channel.connections.lock().backoff.avoid();
     channel.dial_progress.clear();
@@ -161,10 +162,13 @@ fn open(
     stream: Stream,
     now: Instant,
 ) -> (Arc<Connection>, impl Future<Output = ()> + Send + 'static) {
-    let (config, pending) = (Arc::clone(&channel.deps.config), Arc::clone(&channel.deps.pending));
-    let (keeper, heads) = (Arc::clone(&channel.keeper), Arc::clone(&channel.heads));
+    let config = Arc::clone(&channel.deps.config);
+    let pending = Arc::clone(&channel.deps.pending);
+    let keeper = Arc::clone(&channel.keeper);
+    let heads = Arc::clone(&channel.heads);
     let shared = ConnectionShared::new(config, pending, keeper, heads, now);
-    let (handler, budget) = (channel.deps.handler.clone(), channel.deps.peer_requests.peer());
+    let handler = channel.deps.handler.clone();
+    let budget = channel.deps.peer_requests.peer();
     let inbound = Inbound::new(channel.peer.clone(), handler, budget, channel.deps.tasks.token());
     connection::open(stream, shared, inbound)
 }

@@ -55,7 +55,8 @@ impl Keeper {
             return None;
         }
         connections.keeper_runtime = Some(runtime);
-        let (channel, signal) = (Arc::downgrade(channel), Arc::clone(&channel.keeper));
+        let signal = Arc::clone(&channel.keeper);
+        let channel = Arc::downgrade(channel);
         Some(Self { channel, signal, runtime, _alive: alive })
     }
 

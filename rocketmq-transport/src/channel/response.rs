@@ -151,7 +151,8 @@ impl ResponseFuture {
                 return Err(self.origin.report(self.peer(), &self.record.terms, Some(site), failure));
             }
         };
-        let (generation, opaque) = (self.connection.shared.owner(), self.record.opaque);
+        let generation = self.connection.shared.owner();
+        let opaque = self.record.opaque;
         Ok(Success { response, clock, generation, opaque })
     }
 }

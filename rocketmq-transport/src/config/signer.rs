@@ -142,8 +142,8 @@ impl AclSigner {
     ///
     /// Fails if either key is empty.
     pub fn new(access_key: impl Into<String>, secret_key: impl AsRef<str>) -> Result<Self, AclError> {
-        let (access_key, secret_key) =
-            (trim_line(&access_key.into()).to_owned(), trim_line(secret_key.as_ref()));
+        let access_key = trim_line(&access_key.into()).to_owned();
+        let secret_key = trim_line(secret_key.as_ref());
         if access_key.is_empty() {
             return Err(AclError::EmptyAccessKey);
         }

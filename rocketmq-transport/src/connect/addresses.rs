@@ -25,7 +25,8 @@ pub(super) fn interleave(resolved: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let v4_first = distinct.first().is_some_and(SocketAddr::is_ipv4);
     let (first, second): (Vec<_>, Vec<_>) =
         distinct.into_iter().partition(|address| address.is_ipv4() == v4_first);
-    let (mut first, mut second) = (first.into_iter(), second.into_iter());
+    let mut first = first.into_iter();
+    let mut second = second.into_iter();
     let mut order = Vec::with_capacity(count);
     while order.len() < count {
         order.extend(first.next().into_iter().chain(second.next()));
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn only_the_latest_thousand_names_are_remembered() {
-        let (addresses, now) = (PreferredAddresses::default(), Instant::now());
+        let addresses = PreferredAddresses::default();
+        let now = Instant::now();
         let peer = |number: u64| -> Peer { format!("broker-{number}:1").parse().unwrap() };
         let address = "1.1.1.1:1".parse().unwrap();
         for number in 0..10_000 {

@@ -55,7 +55,8 @@ async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     let stop_reader = CancellationToken::new();
     let mut reader = tokio::spawn(reader.run(stop_reader.clone()).in_current_span());
     let mut writer = tokio::spawn(writer.run().in_current_span());
-    let (mut read_end, mut write_end) = (None, None);
+    let mut read_end = None;
+    let mut write_end = None;
     tokio::select! {
         () = connection.stopping.cancelled() => {}
         end = &mut reader => read_end = Some(end),
@@ -125,7 +126,8 @@ struct EndGuard {
 
 impl Drop for EndGuard {
     fn drop(&mut self) {
-        let (connection, at) = (&self.connection, Instant::now());
+        let connection = &self.connection;
+        let at = Instant::now();
         connection.set_closing(self.cause.clone(), at);
         connection.shared.close(&self.cause, at);
         connection.set_ended();

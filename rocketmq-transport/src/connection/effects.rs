@@ -202,9 +202,11 @@ mod tests {
 
     #[test]
     fn a_response_that_is_read_after_its_connection_was_aborted_gets_no_warning() {
-        let (log, now) = (LogSink::install(), Instant::now());
+        let log = LogSink::install();
+        let now = Instant::now();
         let keeper = Arc::new(KeeperSignal::new("broker:1".parse().unwrap(), Metrics::new()));
-        let (config, pending) = (Arc::new(TransportConfig::default()), Arc::new(PendingRequestTable::new()));
+        let config = Arc::new(TransportConfig::default());
+        let pending = Arc::new(PendingRequestTable::new());
         let shared = ConnectionShared::new(config, pending, keeper, Arc::default(), now);
         shared.report(1, Unmatched::Unsolicited { ever_used: true });
         shared.close(&CloseCause::Aborted, now);

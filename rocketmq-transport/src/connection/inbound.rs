@@ -62,7 +62,8 @@ impl Inbound {
         shared.mark_used(now);
         self.release_ended();
         let writer = ResponseWriter::new(shared, &self.budget, &request);
-        let (code, opaque) = (request.code(), request.opaque().0);
+        let code = request.code();
+        let opaque = request.opaque().0;
         let cost = Cost { requests: 1, bytes: request.frame_len() as u64 + OVERHEAD };
         let refusal = match &self.handler {
             None => Response::not_supported(code),
@@ -105,7 +106,8 @@ impl Inbound {
         permit: Permit,
         writer: ResponseWriter,
     ) {
-        let (peer, alive) = (self.peer.clone(), self.alive.clone());
+        let peer = self.peer.clone();
+        let alive = self.alive.clone();
         let limit = writer.shared().config.peer_request_timeout;
         let task = async move {
             let opaque = request.opaque().0;

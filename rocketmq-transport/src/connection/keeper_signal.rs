@@ -32,7 +32,8 @@ pub(crate) struct KeeperSignal {
 
 impl KeeperSignal {
     pub(crate) fn new(peer: Peer, metrics: Metrics) -> Self {
-        let (notify, is_crowded) = (Notify::new(), AtomicBool::new(false));
+        let notify = Notify::new();
+        let is_crowded = AtomicBool::new(false);
         Self {
             notify,
             is_crowded,

@@ -195,7 +195,8 @@ impl Writer {
         };
         let started = self.batch.count_started(touched);
         let complete = self.batch.accept(accepted);
-        let (shared, entries) = (&self.shared, &mut self.batch.0);
+        let shared = &self.shared;
+        let entries = &mut self.batch.0;
         let newly_started = entries.range(..started).filter(|entry| entry.started.is_none());
         shared.lanes.free_started(newly_started.map(|entry| &entry.record));
         if started < entries.len() {
@@ -239,7 +240,8 @@ impl Writer {
     /// Ready when the socket has accepted nothing for too long, or the started frame takes too long.
     fn poll_limits(&mut self, cx: &mut Context<'_>) -> Poll<CloseCause> {
         let config = &self.shared.config;
-        let (stall, write) = (config.max_write_stall, config.max_frame_write);
+        let stall = config.max_write_stall;
+        let write = config.max_frame_write;
         let mut first = (after(self.progress, stall), CloseCause::WriteStalled { limit: stall });
         if let Some(started) = self.batch.0.front().and_then(|front| front.started) {
             let limit = (after(started, write), CloseCause::FrameWriteTimeout { limit: write });

@@ -90,8 +90,10 @@ impl<S: AsMut<LaneState>> Lanes<S> {
     pub(crate) fn take(&self, max_frames: usize, max_bytes: usize, batch: &mut Vec<Arc<RequestRecord>>) {
         let mut guard = self.inner.lock();
         let LaneState { control, data, streak, .. } = guard.as_mut();
-        let (mut streak, mut room) = (*streak, max_bytes as u64);
-        let (mut next_control, mut next_data) = (control.list.first(), data.list.first());
+        let mut streak = *streak;
+        let mut room = max_bytes as u64;
+        let mut next_control = control.list.first();
+        let mut next_data = data.list.first();
         while batch.len() < max_frames && room > 0 {
             let from_control = next_control.is_some() && (streak < MAX_CONTROL_STREAK || next_data.is_none());
             let (lane, next) =

@@ -137,7 +137,8 @@ mod tests {
             let mut lists = [List::new(), List::new()];
             let mut model = [Vec::new(), Vec::new()];
             for (value, (step, second, at)) in (1..).zip(steps) {
-                let (from, to) = (usize::from(second), usize::from(!second));
+                let from = usize::from(second);
+                let to = usize::from(!second);
                 if step < 2 || model[from].is_empty() {
                     let index = slab.push(&mut lists[from], value);
                     model[from].push((index, value));
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn freed_slots_are_reused() {
-        let (mut slab, mut list) = (LinkedSlab::new(), List::new());
+        let mut slab = LinkedSlab::new();
+        let mut list = List::new();
         for value in 0..10_000 {
             let index = slab.push(&mut list, value);
             assert_eq!(index, 0);

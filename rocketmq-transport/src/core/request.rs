@@ -66,7 +66,8 @@ impl RequestRecord {
         clock: StageClock,
         waker: &Waker,
     ) -> Self {
-        let (state, waker) = (State::Queued(frame), Some(waker.clone()));
+        let state = State::Queued(frame);
+        let waker = Some(waker.clone());
         let inner = Inner { state, clock, waker, permit: Some(permit) };
         Self {
             opaque,
@@ -276,7 +277,8 @@ impl RequestRecord {
             State::Writing { .. } | State::AwaitingResponse { .. } if self.terms.kind == Kind::Call => {
                 inner.clock.stop(now);
                 inner.state = State::Ended { outcome: Some(Outcome::Answered(response)) };
-                let (permit, waker) = (inner.permit.take(), inner.waker.take());
+                let permit = inner.permit.take();
+                let waker = inner.waker.take();
                 deferred.push(Deferred { frame: None, permit, waker });
                 Ok(Effect::Succeeded)
             }

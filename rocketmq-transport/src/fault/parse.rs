@@ -97,7 +97,8 @@ impl Selectors {
             }
             FaultKind::Connection(fault) => FaultKind::Connection(fault),
         };
-        let (skip, times) = (self.skip.unwrap_or(0), self.times.unwrap_or(u64::MAX));
+        let skip = self.skip.unwrap_or(0);
+        let times = self.times.unwrap_or(u64::MAX);
         Ok(Fault { kind, field: self.field, skip, times })
     }
 }

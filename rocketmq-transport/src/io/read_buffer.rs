@@ -137,7 +137,8 @@ impl ReadBuffer {
     /// Makes space for the rest of a frame that has arrived in part. Returns how many bytes to read.
     fn grow_for_frame(&mut self) -> usize {
         self.bytes.drain(..mem::take(&mut self.start));
-        let (arrived, capacity) = (self.bytes.len(), self.bytes.capacity());
+        let arrived = self.bytes.len();
+        let capacity = self.bytes.capacity();
         let frame_len = announced_len(&self.bytes).unwrap_or_default();
         let wanted = if frame_len <= MAX_READ {
             frame_len.max(self.read_len)

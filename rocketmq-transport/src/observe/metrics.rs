@@ -171,12 +171,14 @@ impl RequestHandles {
     #[cold]
     fn count_failure(&self, error: &TransportError) {
         self.failed.increment(1);
-        let (stage, certainty) = (error.stage().as_str(), error.certainty().as_str());
+        let stage = error.stage().as_str();
+        let certainty = error.certainty().as_str();
         counter!(FAILURES, "code_id" => error.code_id(), "stage" => stage, "certainty" => certainty)
             .increment(1);
         match error.kind() {
             TransportErrorKind::QueueSaturated(refusal) | TransportErrorKind::TooLarge(refusal) => {
-                let (level, dimension) = (level_label(refusal.level), dimension_label(refusal.dimension));
+                let level = level_label(refusal.level);
+                let dimension = dimension_label(refusal.dimension);
                 counter!(REFUSALS, "level" => level, "dimension" => dimension).increment(1);
             }
             TransportErrorKind::ConnectionLost(cause) if is_collateral(cause) => self.collateral.increment(1),

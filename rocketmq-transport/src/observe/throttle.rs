@@ -268,7 +268,8 @@ mod tests {
     fn every_event_is_written_or_counted_once_over_many_windows() {
         let throttle = LogThrottle::new();
         let start = Instant::now();
-        let (mut written, mut suppressed) = (0, 0);
+        let mut written = 0;
+        let mut suppressed = 0;
         for event in 0..100_000u64 {
             let now = start + Duration::from_micros(event * 50);
             if let LogDecision::Write(_) = throttle.record(event % 2, event, now) {
@@ -298,7 +299,8 @@ mod tests {
     fn an_outage_of_an_hour_writes_a_line_every_half_minute() {
         let throttle = LogThrottle::new();
         let start = Instant::now();
-        let (mut lines, mut counted) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut counted = 0;
         for second in 0..3_600 {
             let now = start + Duration::from_secs(second);
             for suppressed in throttle.take_due(now).0 {

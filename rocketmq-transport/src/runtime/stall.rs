@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn a_period_has_its_share_of_each_stall_and_of_the_one_that_lasts() {
-        let (meter, start) = (StallMeter::default(), Instant::now());
+        let meter = StallMeter::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         for (from, to) in [(0, 300), (400, 449), (1_000, 1_200)] {
             meter.watch(at(from));
@@ -143,7 +144,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_task_checks_in_only_while_it_is_needed() {
-        let (meter, checks, start) = (StallMeter::default(), Cell::new(0), Instant::now());
+        let meter = StallMeter::default();
+        let checks = Cell::new(0);
+        let start = Instant::now();
         let is_needed = || checks.replace(checks.get() + 1) < 2;
         for expected in [0, 3] {
             timeout(Duration::from_secs(3_600), meter.run(is_needed)).await.unwrap_err();

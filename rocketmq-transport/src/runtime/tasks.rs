@@ -137,7 +137,8 @@ impl TaskRuntime {
     {
         self.first_polls.watch(now);
         let slot = Arc::new(Mutex::new(Some(task)));
-        let (runtime, task_slot) = (Arc::clone(self), Arc::clone(&slot));
+        let runtime = Arc::clone(self);
+        let task_slot = Arc::clone(&slot);
         let spawned = self.handle.spawn(async move {
             runtime.first_polls.rest(Instant::now());
             let task = task_slot.lock().take();

@@ -135,7 +135,8 @@ impl<R: Responder> ServerConnection<R> {
             if let Some(drain) = self.drain.take_if(|drain| is_idle || drain.deadline.is_expired(now)) {
                 return Ok(drain);
             }
-            let (max_idle, was_quiet) = (self.open.shared.config.max_idle, mem::take(&mut is_quiet));
+            let max_idle = self.open.shared.config.max_idle;
+            let was_quiet = mem::take(&mut is_quiet);
             let deadline = match &self.drain {
                 Some(drain) => drain.deadline,
                 None if !is_idle => RequestDeadline::never(),
@@ -180,7 +181,8 @@ impl<R: Responder> ServerConnection<R> {
             let Some(command) = self.input.next(&config.limits)? else { return Ok(true) };
             if command.is_response() {
                 self.open.shared.counters.ignored.fetch_add(1, Relaxed);
-                let (code, opaque) = (command.code().0, command.opaque().0);
+                let code = command.code().0;
+                let opaque = command.opaque().0;
                 tracing::debug!(remote = %self.open.remote, code, opaque, "ignored a response to no request");
             } else {
                 self.start(command);
@@ -192,7 +194,8 @@ impl<R: Responder> ServerConnection<R> {
     fn start(&mut self, request: Command) {
         let due = DueResponse { opaque: request.opaque(), encoding: request.encoding() };
         let expects_response = !request.is_oneway();
-        let (responder, remote) = (Arc::clone(&self.open.shared.responder), self.open.remote);
+        let responder = Arc::clone(&self.open.shared.responder);
+        let remote = self.open.remote;
         let prepared = responder.prepare(&request, remote);
         let task = self.requests.spawn(async move { responder.respond(request, remote, prepared).await });
         if expects_response {

@@ -46,7 +46,8 @@ impl OutputBuffer {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => format!("the response cannot be written: {error}"),
             Err(panicked) => {
-                let (opaque, origin) = (opaque.0, panicked.user_code());
+                let opaque = opaque.0;
+                let origin = panicked.user_code();
                 tracing::error!(opaque, "the {origin} of a response panicked");
                 format!("the {origin} of the response panicked")
             }

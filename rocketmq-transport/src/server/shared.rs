@@ -22,7 +22,8 @@ impl<R> ServerShared<R> {
 
 impl<R> Clone for ServerShared<R> {
     fn clone(&self) -> Self {
-        let (responder, counters) = (Arc::clone(&self.responder), Arc::clone(&self.counters));
+        let responder = Arc::clone(&self.responder);
+        let counters = Arc::clone(&self.counters);
         Self { responder, config: self.config, counters }
     }
 }

@@ -36,7 +36,8 @@ impl PipeEnd {
     #[must_use]
     pub fn pair(bytes: usize) -> (Self, Self) {
         assert!(bytes > 0, "a pipe holds at least one byte");
-        let (one, other) = (Arc::new(PipeBuffer::new(bytes)), Arc::new(PipeBuffer::new(bytes)));
+        let one = Arc::new(PipeBuffer::new(bytes));
+        let other = Arc::new(PipeBuffer::new(bytes));
         let near = Self { incoming: Arc::clone(&one), parts: Arc::clone(&other) };
         (near, Self { incoming: other, parts: one })
     }

@@ -92,7 +92,8 @@ impl<'t: 'a, 'a, O: IntoCallOptions, F> Call<'t, 'a, O, F> {
             let options = options.into_call_options(now);
             self.measured = self.channels.deps.metrics.request(options.class, options.clock.as_ref());
             let mut outbound = Outbound::new(self.peer, request, *kind, &options, now);
-            let (known, new) = (self.channels.known(), OnceCell::new());
+            let known = self.channels.known();
+            let new = OnceCell::new();
             let channel = match known.get(self.peer) {
                 Some(channel) => channel,
                 None => new.get_or_init(|| self.channels.channel(self.peer)),

@@ -83,7 +83,8 @@ impl Channels {
 
     pub(crate) fn usage(&self) -> Usage {
         let all = self.all.lock();
-        let (channels, forgotten) = (Vec::from_iter(all.channels.values().cloned()), all.evicted);
+        let channels = Vec::from_iter(all.channels.values().cloned());
+        let forgotten = all.evicted;
         drop(all);
         let peers = channels.iter().map(|channel| channel.usage()).collect();
         Usage { client: self.budget.used(), peers, forgotten }
@@ -156,7 +157,8 @@ impl Channels {
 
     fn start_keeper(self: &Arc<Self>, channel: &Arc<Channel>) {
         if let Some(keeper) = Keeper::new(channel) {
-            let (channels, channel) = (Arc::downgrade(self), Arc::downgrade(channel));
+            let channels = Arc::downgrade(self);
+            let channel = Arc::downgrade(channel);
             // If no runtime can run the keeper, the next request starts another.
             drop(self.deps.tasks.spawn(async move {
                 if keeper.run().await == KeeperEnd::Evicted

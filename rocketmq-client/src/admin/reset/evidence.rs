@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn a_move_back_counts_even_if_the_member_catches_up() {
-        let (back, caught_up) = (Some(at(22, 100)), Some(at(30, 200)));
+        let back = Some(at(22, 100));
+        let caught_up = Some(at(30, 200));
         assert_eq!(conclude(at(20, 0), 0, &[Some(at(25, 50)), back, caught_up], (30, 30)), Followed);
         assert_eq!(conclude(at(20, 0), 0, &[None, caught_up], (30, 30)), Followed);
         assert_eq!(conclude(at(20, 0), 0, &[Some(at(20, 100))], (20, 20)), Followed);

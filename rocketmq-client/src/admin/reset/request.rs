@@ -127,7 +127,8 @@ impl Admin {
     ) -> Result<Vec<Target>, AdminError> {
         let (of_topic, selected) =
             tokio::join!(self.targets_of_topic(topic, deadline), self.targets(brokers, deadline));
-        let (mut targets, selected) = (of_topic?, selected?);
+        let mut targets = of_topic?;
+        let selected = selected?;
         targets.retain(|target| {
             *brokers == BrokerSelection::All || selected.iter().any(|it| it.name == target.name)
         });
@@ -158,7 +159,8 @@ impl Reset {
     }
 
     pub(super) async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
-        let (group, topic) = (&*self.group, &*self.topic);
+        let group = &*self.group;
+        let topic = &*self.topic;
         let mut queues = self.plan(broker).await?;
         if matches!(self.to, ResetPoint::Offset { .. }) {
             self.move_one(broker, &queues).await.map_err(after_a_change)?;
@@ -185,7 +187,8 @@ impl Reset {
             ResetResponse::Accepted(offsets) => offsets,
             ResetResponse::NoMembers | ResetResponse::NoOffset => Vec::new(),
         };
-        let (mut unstored, mut passed_on) = (Vec::new(), Vec::new());
+        let mut unstored = Vec::new();
+        let mut passed_on = Vec::new();
         for reset in &mut queues {
             let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
             if let Some(accepted) = accepted
@@ -284,7 +287,8 @@ impl Reset {
         let (groups, mut ranges) =
             tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic, broker.queues))?;
         if !groups.contains_key(&self.group) {
-            let (group, broker) = (broker.admin.strip(&self.group), Excerpt::name(&broker.name));
+            let group = broker.admin.strip(&self.group);
+            let broker = Excerpt::name(&broker.name);
             return Err(AdminError::GroupNotFound(format!("{group} at broker {broker}")));
         }
         if let ResetPoint::Offset { queue_id, .. } = self.to {
@@ -310,7 +314,8 @@ impl Reset {
             ResetPoint::Latest => offsets.end,
             ResetPoint::Offset { offset, .. } if (offsets.start..=offsets.end).contains(&offset) => offset,
             ResetPoint::Offset { offset, .. } => {
-                let (first, end) = (offsets.start, offsets.end);
+                let first = offsets.start;
+                let end = offsets.end;
                 return Err(AdminError::InvalidReset(format!(
                     "{queue} has the offsets {first} to {end}, and not {offset}"
                 )));
@@ -326,8 +331,9 @@ impl Reset {
     /// overlap.
     async fn commit(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
         for QueueReset { queue, to, .. } in queues {
-            let (group, topic, queue_id) =
-                ((&self.group).into(), (&self.topic).into(), queue.id().cast_signed());
+            let group = (&self.group).into();
+            let topic = (&self.topic).into();
+            let queue_id = queue.id().cast_signed();
             let commit = CommitOffset { group, topic, queue_id, offset: *to, broker: queue.broker().into() };
             // An error with the status of success means that the broker has stored the reset itself.
             if let Err(error) = broker.offset(&commit).await

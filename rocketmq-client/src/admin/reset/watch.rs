@@ -60,7 +60,8 @@ impl<'a> Watch<'a> {
     pub(super) fn new(topic: &'a str, resets: &'a [QueueReset], before: Reports) -> Self {
         let owned = |info: &RunningInfo, name: &QueueName| Sample::of(info, name).filter(Sample::is_owned);
         let watched = |reset: &'a QueueReset| {
-            let (broker_name, queue_id) = (reset.queue.broker().into(), reset.queue.id().cast_signed());
+            let broker_name = reset.queue.broker().into();
+            let queue_id = reset.queue.id().cast_signed();
             let name = QueueName { broker_name, queue_id, topic: topic.into() };
             let samples = before.iter().filter_map(|(_, report)| owned(report.as_ref().ok()?, &name));
             let highest = samples.map(|sample| sample.offset).filter(|offset| *offset >= 0).max();

@@ -69,7 +69,8 @@ impl Routes {
         tasks: BackgroundTasks,
         log: FailureLogger,
     ) -> Self {
-        let (topics, changed) = (Mutex::default(), Notify::new());
+        let topics = Mutex::default();
+        let changed = Notify::new();
         let next_retry = Mutex::new(Instant::now());
         Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed, next_retry }))
     }

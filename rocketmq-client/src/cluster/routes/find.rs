@@ -110,7 +110,8 @@ impl Routes {
                     // The lookup's task was dropped with its runtime or its client. Retry once.
                     Some(None) if !was_lost => was_lost = true,
                     Some(None) => {
-                        let (kind, failures) = (RouteErrorKind::Unavailable, lookup.unanswered(now));
+                        let kind = RouteErrorKind::Unavailable;
+                        let failures = lookup.unanswered(now);
                         return Err(LookupError::Failed(RouteError::new(kind, topic.clone(), failures)));
                     }
                 }

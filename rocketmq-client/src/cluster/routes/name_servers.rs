@@ -160,7 +160,9 @@ impl NameServers {
         progress: &Arc<Progress>,
     ) -> impl Future<Output = Result<Found, OperationError>> + Send + 'static {
         progress.ask(source.peer(), Instant::now());
-        let (transport, topic, progress) = (self.transport.clone(), topic.clone(), progress.clone());
+        let transport = self.transport.clone();
+        let topic = topic.clone();
+        let progress = progress.clone();
         async move {
             let found = match &source {
                 Source::NameServer(peer) => {

@@ -277,7 +277,8 @@ impl PublishRoute {
     ) -> Result<Self, Box<[UnusableBroker]>> {
         let by_name: BTreeMap<_, _> =
             route.broker_datas.iter().map(|broker| (&*broker.broker_name, broker)).collect();
-        let (mut usable, mut unusable) = (Vec::new(), Vec::new());
+        let mut usable = Vec::new();
+        let mut unusable = Vec::new();
         for (name, queues) in queues {
             let queues = queues.and_then(|queues| Ok((queues, master(by_name.get(name).copied())?)));
             match queues {

@@ -163,7 +163,8 @@ mod tests {
 
     /// The outcome of a lookup that returned `route`.
     fn found(route: &str) -> LookupOutcome {
-        let (topic, route) = ("t".into(), TopicRoute::parse(route.as_bytes()).unwrap());
+        let topic = "t".into();
+        let route = TopicRoute::parse(route.as_bytes()).unwrap();
         let view = PublishRoute::of(&topic, &route, Arc::default());
         let publish = view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic, brokers));
         Ok(FoundRoute { route: Arc::new(route), publish, source: "ns:1".parse().unwrap() })

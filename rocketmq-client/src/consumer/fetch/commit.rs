@@ -201,7 +201,9 @@ struct Commit {
 
 impl Commit {
     fn begin(fetcher: &Arc<Fetcher>, filter: impl Fn(&QueueState) -> bool, scope: Scope) -> Self {
-        let (mut offsets, mut copies, mut is_postponed) = (Vec::new(), Vec::new(), false);
+        let mut offsets = Vec::new();
+        let mut copies = Vec::new();
+        let mut is_postponed = false;
         let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
             // After an outage, a commit waits longer for a connection than the preceding read, so it could reach the broker although the read did not. Regular commits therefore wait for the read.

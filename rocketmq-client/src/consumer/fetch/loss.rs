@@ -162,7 +162,8 @@ impl<'a> LossWatch<'a> {
         offset: i64,
         response: PullResponse,
     ) -> Result<(), OperationError> {
-        let (queue, epoch) = (self.queue, target.epoch);
+        let queue = self.queue;
+        let epoch = target.epoch;
         let PullResponse { min_offset: earliest, max_offset: latest, .. } = response;
         let is_in_queue = (earliest..=latest).contains(&offset);
         self.lose_contact();

@@ -17,7 +17,8 @@ use crate::{
 
 /// Decodes the response to a pull from `offset`. Messages that the filter rejects are left out.
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
-    let (settings, name) = (&queue.topic().settings, &queue.name);
+    let settings = &queue.topic().settings;
+    let name = &queue.name;
     let in_response = match response.offset_delta {
         None => settings.in_response(&body, name),
         // The offsets of a static topic must be translated, which `read_packed` does.
@@ -62,7 +63,8 @@ fn read_packed(
     offset: i64,
     response: &PullResponse,
 ) -> (Vec<BufferEntry>, i64) {
-    let (mut entries, mut read_to) = (Vec::with_capacity(MAX_BATCH), offset);
+    let mut entries = Vec::with_capacity(MAX_BATCH);
+    let mut read_to = offset;
     for message in messages {
         match message.and_then(PackedMessage::intact) {
             Ok(mut message) => {
@@ -170,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_message_that_cannot_be_read_is_skipped_and_hides_no_other() {
-        let (mut magic, mut body) = (record(6), record(7));
+        let mut magic = record(6);
+        let mut body = record(7);
         magic[4] = 0;
         body[90] ^= 1;
         // Corrupt the record's offset too.

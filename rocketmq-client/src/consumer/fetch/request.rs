@@ -40,7 +40,8 @@ impl<'a> PullTarget<'a> {
     /// Targets the master, for checks outside the pull loop. `None` if the queue has no master or was removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
-        let (epoch, options) = (queue.read(|state| state.cursor.epoch())?, until_silence());
+        let epoch = queue.read(|state| state.cursor.epoch())?;
+        let options = until_silence();
         Some(Self { queue, epoch, id: BrokerData::MASTER, peer, is_proxy: queue.is_proxied(), options })
     }
 
@@ -111,7 +112,8 @@ impl<'a> PullTarget<'a> {
     /// Queries the queue's end offset, on the same connection as the pulls.
     fn probe(&self) -> BoxFuture<'_, Result<Option<i64>, OperationError>> {
         boxed(async move {
-            let (client, name) = (&self.queue.fetcher.client, &self.queue.name);
+            let client = &self.queue.fetcher.client;
+            let name = &self.queue.name;
             let topic = client.routes.namespace().qualify(name.topic());
             let at = QueueOffsets::of(&client.bulk, &client.log, &self.peer, name, &topic, optional_call());
             at.offset::<MaxOffset<'_>>(&at.header()).await
@@ -119,7 +121,8 @@ impl<'a> PullTarget<'a> {
     }
 
     fn report_drop(&self) {
-        let (fetcher, peer) = (&self.queue.fetcher, &self.peer);
+        let fetcher = &self.queue.fetcher;
+        let peer = &self.peer;
         // The dropped response may have reported an offset reset.
         self.queue.update(|state| state.stored.watch(Instant::now()));
         if fetcher.client.log.is_due(&format!("dropped {peer}")) {
@@ -140,7 +143,8 @@ impl<'a> PullTarget<'a> {
     }
 
     async fn send_to_replica(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
-        let (transport, offset) = (&self.queue.fetcher.client.bulk, request.queue_offset);
+        let transport = &self.queue.fetcher.client.bulk;
+        let offset = request.queue_offset;
         let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
         let (status, response) = PullRequest::outcome(&completed.response)?;
         // A replica may lack messages that its master has, and then returns a next offset that skips them.

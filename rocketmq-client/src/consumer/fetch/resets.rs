@@ -181,7 +181,8 @@ impl Reading<'_> {
             ask(self.queue).await;
         }
         let applied = self.queue.update(|state| {
-            let (evidence, doubted) = (self.evidence(state), state.stored.doubted());
+            let evidence = self.evidence(state);
+            let doubted = state.stored.doubted();
             state.stored.checked(self.at);
             let evidence = evidence?;
             let verdict = decide(evidence);

@@ -54,8 +54,9 @@ mod tests {
 
     #[test]
     fn evidence_covers_neither_an_older_message_nor_a_later_response() {
-        let (since, asked_at, second) =
-            (SystemTime::UNIX_EPOCH + Duration::from_secs(9), Instant::now(), Duration::from_secs(1));
+        let since = SystemTime::UNIX_EPOCH + Duration::from_secs(9);
+        let asked_at = Instant::now();
+        let second = Duration::from_secs(1);
         let age = TopicAge { since, asked_at: asked_at + second };
         assert!(age.covers(since, asked_at));
         assert!(!age.covers(since - second, asked_at));

@@ -82,7 +82,9 @@ enum Decision {
 
 impl GroupStart {
     pub(crate) fn new(store: Arc<OffsetStore>, monitor: Monitor, rule: StartRule) -> Self {
-        let (began, decision, second_look) = (OnceLock::new(), OnceCell::new(), OnceCell::new());
+        let began = OnceLock::new();
+        let decision = OnceCell::new();
+        let second_look = OnceCell::new();
         Self { store, monitor, rule, began, decision, second_look, unstored: Mutex::default() }
     }
 
@@ -128,7 +130,9 @@ impl GroupStart {
         &self,
         queues: Vec<MessageQueue>,
     ) -> Result<Vec<(MessageQueue, i64)>, OffsetError> {
-        let (store, mut used, mut missing) = (&self.store, Vec::new(), Vec::new());
+        let store = &self.store;
+        let mut used = Vec::new();
+        let mut missing = Vec::new();
         for (queue, stored) in queues.iter().zip(store.read(Uncommitted::NotFound, queues.clone()).await) {
             match stored? {
                 Some(offset) => {
@@ -224,7 +228,8 @@ impl GroupStart {
         if !is_withheld {
             return Err(error);
         }
-        let (group, topic) = (&*self.store.group, queue.topic());
+        let group = &*self.store.group;
+        let topic = queue.topic();
         if self.store.client.log.is_first_of("first offset", &format!("{group} {topic}")) {
             tracing::warn!(group, topic, %error, "the broker does not tell the first offset of a queue, so it begins at 0");
         }
@@ -281,7 +286,8 @@ impl GroupStart {
                 None => None,
             };
             if let Some(error) = doubt {
-                let (group, topic) = (&self.store.group, &self.monitor.settings.topic);
+                let group = &self.store.group;
+                let topic = &self.monitor.settings.topic;
                 tracing::warn!(%group, %topic, %error, "it is not known whether the group is new, so queues without an offset begin at their first message");
                 return Ok(Decision::Unknown);
             }
@@ -394,7 +400,8 @@ impl GroupStart {
             .map(|((_, start), (_, first))| start.saturating_sub(first.unwrap_or(0)).max(0));
         let passed = counts.fold(0, i64::saturating_add);
         if passed > 0 {
-            let (group, topic) = (&*self.store.group, &*self.monitor.settings.topic);
+            let group = &*self.store.group;
+            let topic = &*self.monitor.settings.topic;
             tracing::warn!(group, topic, queues = starts.len(), passed, "a start passes stored messages");
         }
     }

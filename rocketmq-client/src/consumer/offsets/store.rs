@@ -167,7 +167,8 @@ impl OffsetStore {
                     .map(|(offset, _)| offset),
             );
             for of_broker in refused.chunk_by(|(one, _), (other, _)| one.broker() == other.broker()) {
-                let (routes, queue) = (&self.client.routes, &of_broker[0].0);
+                let routes = &self.client.routes;
+                let queue = &of_broker[0].0;
                 if let Some(master) = routes.master(queue.topic(), queue.broker()) {
                     create_group(&self.client.transport, routes, &master, &self.group, queue).await;
                     drop(self.offsets.commit(&self.group, of_broker.to_vec()).await);

@@ -173,7 +173,8 @@ impl AckQueues {
         deadline: RequestDeadline,
     ) -> Result<(), OperationError> {
         let began = Instant::now();
-        let (number, (sender, mut result)) = (self.next_number.fetch_add(1, Relaxed), oneshot::channel());
+        let number = self.next_number.fetch_add(1, Relaxed);
+        let (sender, mut result) = oneshot::channel();
         self.enqueue(
             broker,
             WaitingAck { handle: handle.clone(), deadline, waiter: Waiter::Caller(number, sender) },
@@ -328,7 +329,8 @@ impl AckQueues {
         for handle in handles {
             batch.add(&self.group, &self.topic, handle).expect("it was accepted before it waited");
         }
-        let (body, options) = (batch.to_json(), self.limit.apply(call_options(deadline)));
+        let body = batch.to_json();
+        let options = self.limit.apply(call_options(deadline));
         operation::call(&self.transport, &broker.peer, &batch, body, options).await
     }
 
@@ -377,7 +379,8 @@ impl Flush {
         // Callers whose acks have just succeeded are about to ack their next messages.
         yield_now().await;
         let Some((acks, deadline)) = self.take() else { return };
-        let (queues, broker) = (Arc::clone(&self.queues), self.broker.clone());
+        let queues = Arc::clone(&self.queues);
+        let broker = self.broker.clone();
         let next = queues.brokers().get_mut(&broker).and_then(AckQueue::next_flush);
         queues.start_flush(&broker, next);
         let mut exchange = pin!(queues.send_together(&broker, acks, deadline));

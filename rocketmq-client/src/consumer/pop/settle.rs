@@ -120,7 +120,9 @@ impl Settler {
                 "the topic stores batches as one record: messages that this consumer holds if it is killed will not come again"
             );
         });
-        let (settler, running, of_record) = (Arc::clone(self), running.clone(), lease.clone());
+        let settler = Arc::clone(self);
+        let running = running.clone();
+        let of_record = lease.clone();
         let send_copy = move |message, outcome| {
             let copied = Arc::clone(&settler).settle_with_copy(of_record.clone(), message, outcome);
             settler.tasks.spawn_to_end(running.track_future(copied));
@@ -137,7 +139,8 @@ impl Settler {
     ) {
         let left = lease.record.valid_until().map(|until| until.saturating_duration_since(Instant::now()));
         let outcome = outcome.unwrap_or(Outcome::Retry(left.unwrap_or_default()));
-        let (began, shutdown) = (Instant::now(), self.tasks.shutdown_token());
+        let began = Instant::now();
+        let shutdown = self.tasks.shutdown_token();
         while let Err(error) = self.copy_from_batch(&lease.record, message.clone(), outcome.clone()).await {
             let is_final =
                 is_rejection(error.error()) || matches!(error.error(), OperationError::Unreadable { .. });
@@ -145,7 +148,8 @@ impl Settler {
                 || began.elapsed() >= MAX_COPY_TIME
                 || shutdown.run_until_cancelled(sleep(COPY_PAUSE)).await.is_none()
             {
-                let (header, group) = (&message.header, &*self.group);
+                let header = &message.header;
+                let group = &*self.group;
                 let message_id = &*Excerpt::name(header.message_id()).into_cow();
                 return tracing::error!(
                     message_id, group, queue = %header.queue(), queue_offset = header.queue_offset(), %error,
@@ -249,7 +253,9 @@ impl Settler {
                 return Err(error);
             }
             self.deliveries.counters.add_dead_letter();
-            let (group, topic, attempts) = (&*self.group, &*self.topic, message.attempt());
+            let group = &*self.group;
+            let topic = &*self.topic;
+            let attempts = message.attempt();
             tracing::warn!(
                 message_id,
                 attempts,
@@ -295,7 +301,8 @@ impl Settler {
         mut queued: Option<AckResult>,
     ) -> Result<(), SettleError> {
         let ack = |peer| {
-            let (broker, queued) = (BrokerAddress { name: handle.broker.clone(), peer }, queued.take());
+            let broker = BrokerAddress { name: handle.broker.clone(), peer };
+            let queued = queued.take();
             async move {
                 match queued {
                     Some(result) => self.acks.complete(&broker, handle, deadline, result).await,
@@ -347,7 +354,8 @@ impl Settler {
         boxed(async move {
             let permit =
                 self.windows.acquire(&record.broker().name, 0).await.map_err(SettleError::not_sent)?;
-            let (began, duration) = (Instant::now(), duration.min(MAX_INVISIBLE_TIME));
+            let began = Instant::now();
+            let duration = duration.min(MAX_INVISIBLE_TIME);
             let (handle, _) = record.outcome();
             let request = ChangeInvisibleTime {
                 message: AckMessage::new(&self.acks.group, &self.acks.topic, &handle),
@@ -355,7 +363,8 @@ impl Settler {
                 suspend: next == NextAttempt::Same,
             };
             let deadline = self.limit.begin();
-            let (request, options) = (&request, self.limit.apply(call_options(deadline)));
+            let request = &request;
+            let options = self.limit.apply(call_options(deadline));
             let send = |peer| async move {
                 operation::call(&self.transport, &peer, request, Bytes::new(), options).await
             };

@@ -72,7 +72,8 @@ impl BrokerStarts {
         // Use a separate monitor, because the consumer's own sources may be waiting for buffer capacity.
         let monitor = monitor.fork();
         let mut watcher = RouteWatcher::new(&self.settler.routes, &monitor);
-        let (mut asked, mut tasks) = (HashSet::new(), JoinSet::new());
+        let mut asked = HashSet::new();
+        let mut tasks = JoinSet::new();
         let ask_all = async {
             loop {
                 let route = watcher.try_next().await?;
@@ -91,7 +92,8 @@ impl BrokerStarts {
 
     /// Retries the start at one broker until it succeeds. Returning drops `source`, which tells the monitor that this broker is ready.
     async fn start_at(self: Arc<Self>, source: SourceMonitor) {
-        let (Settler { routes, topic, .. }, mut pauses) = (&*self.settler, POLL_PAUSES);
+        let Settler { routes, topic, .. } = &*self.settler;
+        let mut pauses = POLL_PAUSES;
         let attempt = async || {
             let peer = routes
                 .master(topic, &source.broker)
@@ -127,7 +129,8 @@ impl BrokerStarts {
     }
 
     async fn prepare(&self, source: &SourceMonitor, peer: &Peer) -> Result<StartPosition, ReceiveError> {
-        let (Settler { routes, topic, .. }, broker) = (&*self.settler, &source.broker);
+        let Settler { routes, topic, .. } = &*self.settler;
+        let broker = &source.broker;
         let mut queues =
             routes.cached_whole(topic).map(|route| readable_queues(topic, &route)).unwrap_or_default();
         // A proxy will refuse the consumer, and its group should not be left with offsets.
@@ -164,7 +167,8 @@ impl BrokerStarts {
             Err(error) if is_withheld(&error) => error,
             checked => return checked,
         };
-        let (group, topic) = (&*store.group, &*self.settler.topic);
+        let group = &*store.group;
+        let topic = &*self.settler.topic;
         if store.client.log.is_first_of("ends", &format!("{group} {topic} {broker}")) {
             tracing::warn!(
                 group, topic, broker = %Excerpt::name(broker), %error,
@@ -201,8 +205,8 @@ impl BrokerStarts {
         peer: &Peer,
         start: StartPosition,
     ) -> Result<(), ReceiveError> {
-        let (Settler { acks, transport, .. }, (expression_type, expression)) =
-            (&*self.settler, self.filter.expression());
+        let Settler { acks, transport, .. } = &*self.settler;
+        let (expression_type, expression) = self.filter.expression();
         let request = PopRequest {
             group: Cow::Borrowed(&acks.group),
             topic: Cow::Borrowed(&acks.topic),

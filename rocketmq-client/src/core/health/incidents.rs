@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn a_broker_that_never_returns_is_forgotten() {
-        let (mut incidents, now) = (Incidents::default(), Instant::now());
+        let mut incidents = Incidents::default();
+        let now = Instant::now();
         assert!(incidents.add(&broker("a"), Trouble::Unreachable, now));
         assert_eq!(incidents.add_stored(&broker("b"), now + MAX_AGE), None);
         assert!(incidents.is_empty());
@@ -139,7 +140,8 @@ mod tests {
 
     #[test]
     fn the_waits_of_dropped_sends_add_up_only_where_they_do_not_overlap() {
-        let (mut incidents, start) = (Incidents::default(), Instant::now());
+        let mut incidents = Incidents::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let waits = [(0, 200), (0, 200), (10, 210), (9_000, 9_200), (9_200, 9_400)];
         let found = waits.map(|(began, now)| incidents.add_unanswered(&broker("a"), at(began), at(now)));

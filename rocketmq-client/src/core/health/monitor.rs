@@ -101,7 +101,8 @@ impl FromIterator<Health> for RouteHealth {
 impl HealthMonitor {
     /// Creates a monitor without unhealthy brokers. Probes run in `tasks`.
     pub(crate) fn new(transport: Transport, routes: Routes, tasks: BackgroundTasks) -> Self {
-        let (is_all_healthy, table) = (AtomicBool::new(true), Mutex::default());
+        let is_all_healthy = AtomicBool::new(true);
+        let table = Mutex::default();
         Self(Arc::new(MonitorState {
             is_all_healthy,
             table,

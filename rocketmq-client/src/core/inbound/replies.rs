@@ -154,15 +154,16 @@ mod tests {
         let host = ([127, 0, 0, 1], 1).into();
         let header = PushReply { sent, born_host: host, store_host: host, store_timestamp: 0 };
         let code = code::PUSH_REPLY_MESSAGE_TO_CLIENT;
-        let (request, limits) =
-            (Request { code, header: &header, body: "12 cents".into() }, FrameLimits::default());
+        let request = Request { code, header: &header, body: "12 cents".into() };
+        let limits = FrameLimits::default();
         let frame = request.encode(Opaque(1), EncodeOptions::default(), &limits).unwrap();
         decode_frame(&mut BytesMut::from(&frame[..]), &limits).unwrap().unwrap()
     }
 
     #[tokio::test]
     async fn the_first_reply_ends_the_wait_and_any_other_one_is_counted() {
-        let (replies, broker) = (PendingReplies::default(), "a:1".parse().unwrap());
+        let replies = PendingReplies::default();
+        let broker = "a:1".parse().unwrap();
         let mut pending = replies.expect("7");
         replies.receive(&broker, &pushed(0));
         replies.receive(&broker, &pushed(0));
@@ -178,7 +179,8 @@ mod tests {
     #[tokio::test]
     async fn a_reply_that_cannot_be_decompressed_ends_the_wait_with_an_error() {
         const COMPRESSED: i32 = 1;
-        let (replies, broker) = (PendingReplies::default(), "a:1".parse().unwrap());
+        let replies = PendingReplies::default();
+        let broker = "a:1".parse().unwrap();
         let mut pending = replies.expect("7");
         replies.receive(&broker, &pushed(COMPRESSED));
         assert_eq!(pending.received().await.unwrap_err().kind(), CorruptMessageKind::Compression);

@@ -313,8 +313,10 @@ impl TransactionChecker {
         match operation::call(&self.transport, broker, &end, Bytes::new(), options(DECISION_TIMEOUT)).await {
             Ok(_) => {
                 if let Some(trace) = &self.trace {
-                    let (tag, keys) = (message.tag(), message.keys().collect());
-                    let (group, topic) = (self.member.group(), message.topic());
+                    let tag = message.tag();
+                    let keys = message.keys().collect();
+                    let group = self.member.group();
+                    let topic = message.topic();
                     trace.add(TransactionTrace { group, topic, tag, keys, broker, end: &end });
                 }
             }

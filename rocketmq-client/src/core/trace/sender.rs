@@ -195,7 +195,8 @@ impl MessageTrace {
                 batch: false,
                 broker: (&**broker.name()).into(),
             };
-            let (body, options) = (message.body().clone(), TimeLimit::Silence.apply(deadline.into()));
+            let body = message.body().clone();
+            let options = TimeLimit::Silence.apply(deadline.into());
             match operation::call(&self.transport, &broker.master, &request, body, options).await {
                 Ok(_) => return true,
                 Err(error) => {
@@ -219,7 +220,8 @@ impl Drop for MessageTrace {
 
 /// The number of records that the next message takes, at least one.
 fn count_of_next(waiting: &[TraceRecord]) -> usize {
-    let (mut bytes, mut key_bytes) = (0, 0);
+    let mut bytes = 0;
+    let mut key_bytes = 0;
     let fits = |record: &&TraceRecord| {
         bytes += record.text.len();
         key_bytes += record.keys.iter().map(|key| key.len() + KEY_SEPARATOR.len()).sum::<usize>();

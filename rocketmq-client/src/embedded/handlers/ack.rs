@@ -86,7 +86,8 @@ pub(super) fn change_invisible_time(
     let deliveries = &broker.state.deliveries;
     let delivery = Delivery { is_suspended: header.suspend, ..deliveries.begin(header.invisible_ms) };
     if handle.revive_queue == REVIVE_QUEUE {
-        let (offset, pop_time) = (header.message.queue_offset, handle.pop_time);
+        let offset = header.message.queue_offset;
+        let pop_time = handle.pop_time;
         let committed = broker.state.committed_offsets.get(&queue.group, queue.key());
         if committed.is_some_and(|committed| offset < committed) {
             return Ok(success(ChangedTime { pop_time: 0, invisible_ms: 0, revive_queue: 0 }, ""));
@@ -112,7 +113,8 @@ fn delivered(
         let remark = format!("the topic {} has no queue {}", header.topic, header.queue_id);
         return Err(RequestRefusal::new(code::MESSAGE_ILLEGAL, remark));
     }
-    let (offset, end) = (header.queue_offset, broker.state.store.queue_len(queue));
+    let offset = header.queue_offset;
+    let end = broker.state.store.queue_len(queue);
     if !(0..end).contains(&offset) {
         let remark = format!("offset is illegal, the queue has no message at {offset}, it ends at {end}");
         return Err(RequestRefusal::new(code::NO_MESSAGE, remark));

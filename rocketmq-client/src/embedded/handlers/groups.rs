@@ -134,7 +134,8 @@ pub(super) fn consume_stats(
 pub(super) fn time_spans(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let (group, topic): (String, String) = (request.require("group")?, request.require("topic")?);
     let spans = (0..broker.topic_config(&topic)?.write_queues).map(|id| {
-        let (store, queue) = (&broker.state.store, broker.queue(&topic, id));
+        let store = &broker.state.store;
+        let queue = broker.queue(&topic, id);
         let next = store.store_time(queue, broker.committed(&group, queue).unwrap_or(0));
         TimeSpan {
             message_queue: broker.queue_name(queue),

@@ -39,7 +39,8 @@ pub(super) fn search_offset(
 ) -> Result<Response, RequestRefusal> {
     let header = SearchOffset::decode(request)?;
     let timestamp_ms: i64 = request.require("timestamp")?;
-    let (store, queue) = (&broker.state.store, broker.queue(&header.topic, header.queue_id));
+    let store = &broker.state.store;
+    let queue = broker.queue(&header.topic, header.queue_id);
     let upper = header.boundary.is_some_and(|boundary| boundary.eq_ignore_ascii_case("UPPER"));
     Ok(offset(if upper {
         (store.offset_at(queue, timestamp_ms.saturating_add(1)) - 1).max(0)

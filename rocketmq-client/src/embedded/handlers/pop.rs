@@ -118,7 +118,8 @@ impl<'a> GroupPop<'a> {
             order_counts: [].into(),
             body: Bytes::new(),
         };
-        let (mut body, mut room) = (Vec::new(), self.max_messages);
+        let mut body = Vec::new();
+        let mut room = self.max_messages;
         let first = usize::try_from(delivery.pop_time).unwrap_or(0) % self.queues.len();
         let queues = self.queues[first..].iter().chain(&self.queues[..first]);
         let retries = (!self.request.order).then_some(&self.retries);
@@ -253,13 +254,15 @@ impl<'a> GroupPop<'a> {
     /// Reads again after each message that arrives, and when a blocked queue is free, until one is delivered, `timeout` completes or the
     /// broker closes.
     async fn wait(&self, timeout: impl Future) -> Result<PopResponse, RequestRefusal> {
-        let (store, ordered) = (&self.broker.state.store, &self.broker.state.ordered_deliveries);
+        let store = &self.broker.state.store;
+        let ordered = &self.broker.state.ordered_deliveries;
         let new = store.arrivals(self.broker.queue(&self.request.topic, self.request.queue_id));
         let retried = store.arrivals(self.retries.key());
         let mut timeout = pin!(timeout);
         loop {
             // Enabled before the read, so that a message that arrives after the read ends the wait.
-            let (mut new, mut retried) = (pin!(new.notified()), pin!(retried.notified()));
+            let mut new = pin!(new.notified());
+            let mut retried = pin!(retried.notified());
             new.as_mut().enable();
             retried.as_mut().enable();
             let changed = ordered.changed();

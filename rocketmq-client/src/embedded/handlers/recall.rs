@@ -30,7 +30,8 @@ pub(super) fn recall_message(
     if handle.due <= now_ms() {
         return Err(refused("recall failed, timestamp invalid"));
     }
-    let (state, index) = (broker.state, broker.index);
+    let state = broker.state;
+    let index = broker.index;
     let is_recalled = |key: Option<&str>| key == Some(&*handle.unique_key);
     let kept_in = TopicName::of_delayed();
     let kept =

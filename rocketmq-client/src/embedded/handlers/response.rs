@@ -23,7 +23,8 @@ pub(super) fn encode_messages(broker: BrokerContext<'_>, topic: &str, messages: 
 
 /// A message of `topic` in the format of the commit log.
 pub(super) fn record(broker: BrokerContext<'_>, topic: &str, message: &RetainedMessage) -> StoredRecord {
-    let (position, content) = (message.position, &message.content);
+    let position = message.position;
+    let content = &message.content;
     StoredRecord {
         queue_id: position.queue_id,
         flag: content.flag,

@@ -202,7 +202,8 @@ fn keep(
         create_topic: Ok(TopicConfig::with_queues(1)),
         content,
     })?;
-    let (broker, offset) = (broker.index, position.queue_offset);
+    let broker = broker.index;
+    let offset = position.queue_offset;
     Ok((position, ScheduledMessage { broker, offset, topic, queue_id, create_topic }))
 }
 
@@ -216,7 +217,8 @@ fn check_message(
         // A real broker fails on an empty body, with this code and the text of an exception.
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, "the message has no body"));
     }
-    let (length, limit) = (body.len(), broker.state.max_message_bytes);
+    let length = body.len();
+    let limit = broker.state.max_message_bytes;
     if length > limit && header.batch {
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, format!("java.lang.{BATCH_TOO_LARGE}")));
     }

@@ -135,7 +135,8 @@ impl OrderedDeliveries {
 
     /// When the first of the blocked `queues` is free.
     pub(crate) fn next_free(&self, queues: &[GroupQueue]) -> Option<Instant> {
-        let (batches, now) = (self.lock(), Instant::now());
+        let batches = self.lock();
+        let now = Instant::now();
         let free_at = queues.iter().filter_map(|queue| batches.get(queue)?.free_at());
         free_at.filter(|at| *at > now).min()
     }

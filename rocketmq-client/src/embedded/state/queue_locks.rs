@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_queue_stays_locked_for_one_client_until_it_is_unlocked_or_a_minute_has_passed() {
-        let (locks, start) = (QueueLocks::default(), Instant::now());
+        let locks = QueueLocks::default();
+        let start = Instant::now();
         let owner =
             |broker, client_id: &str| LockOwner { broker, group: "g".into(), client_id: client_id.into() };
         let queue = |queue_id| QueueName { broker_name: "b".into(), queue_id, topic: "t".into() };

@@ -101,7 +101,8 @@ impl Store {
     pub(crate) fn delete_topic(&self, broker: usize, topic: &str) {
         let mut contents = self.lock();
         let Some(stored) = contents.topics.get_mut(topic) else { return };
-        let (waiting, removed) = (stored.all_arrivals(), stored.remove(broker));
+        let waiting = stored.all_arrivals();
+        let removed = stored.remove(broker);
         if stored.configs.is_empty() {
             contents.topics.remove(topic);
         }
@@ -120,7 +121,8 @@ impl Store {
     /// Stores a message, and creates its topic if the broker does not have it yet.
     pub(crate) fn append(&self, message: NewMessage) -> Result<MessagePosition, RequestRefusal> {
         let NewMessage { broker, topic, queue_id, create_topic, content } = message;
-        let (retained_bytes, log_bytes) = (content.retained_bytes(), content.log_bytes(&topic));
+        let retained_bytes = content.retained_bytes();
+        let log_bytes = content.log_bytes(&topic);
         let mut contents = self.lock();
         contents.check_limits(retained_bytes, self.limits)?;
         let log_offset = contents.logs.entry(broker).or_default().end;
@@ -291,7 +293,8 @@ impl StoreContents {
             return Err(full(format!("it holds {held} messages, the limit is {}", limits.messages)));
         }
         if self.bytes + bytes > limits.bytes {
-            let (held, limit) = (self.bytes, limits.bytes);
+            let held = self.bytes;
+            let limit = limits.bytes;
             return Err(full(format!(
                 "it holds {held} bytes, {bytes} more are asked for, the limit is {limit}"
             )));

@@ -85,8 +85,8 @@ async fn a_message_is_found_by_its_log_offset_at_its_own_broker_only() {
 
     let broker = EmbeddedBroker::builder().brokers(2).topic("t", 4).start().await.unwrap();
     let peers: Vec<_> = broker.brokers().map(|(_, peer)| peer.clone()).collect();
-    let (mut first, mut second) =
-        (TestClient::connect(&peers[0]).await, TestClient::connect(&peers[1]).await);
+    let mut first = TestClient::connect(&peers[0]).await;
+    let mut second = TestClient::connect(&peers[1]).await;
     let ids = [first.send(&message("t"), "one").await, first.send(&message("t"), "two").await];
     let id = SendResponse::decode(&ids[1]).unwrap().offset_message_id;
     let offset = At(i64::from_str_radix(&id[16..], 16).unwrap());

@@ -36,7 +36,8 @@ async fn the_delay_is_that_of_the_requested_level_or_grows_with_the_count() {
     {
         let before = Instant::now();
         let broker = send_back(EmbeddedBroker::builder(), retries, level, None).await;
-        let (due, delay) = (broker.state.scheduled.next_due().unwrap(), Duration::from_secs(seconds));
+        let due = broker.state.scheduled.next_due().unwrap();
+        let delay = Duration::from_secs(seconds);
         assert!((before + delay..=Instant::now() + delay).contains(&due), "{retries} retries, level {level}");
         assert_eq!(broker.stored_count("%RETRY%g"), 0);
     }

@@ -27,8 +27,8 @@ async fn without_automatic_topics_neither_the_default_topic_nor_a_new_one_exists
 #[tokio::test]
 async fn a_topic_created_by_request_exists_at_that_broker_only() {
     let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
-    let (mut name_server, second) =
-        (TestClient::connect(broker.namesrv()).await, broker.brokers().nth(1).unwrap().1.clone());
+    let mut name_server = TestClient::connect(broker.namesrv()).await;
+    let second = broker.brokers().nth(1).unwrap().1.clone();
     let mut client = TestClient::connect(&second).await;
     let mut create = CreateTopic {
         topic: "orders".into(),

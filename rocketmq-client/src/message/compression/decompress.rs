@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_later_frame_gets_only_the_rest_of_the_limit() {
-        let (max, block) = (1 << 20, 64 << 10);
+        let max = 1 << 20;
+        let block = 64 << 10;
         let info = lz4_flex::frame::FrameInfo::new().block_size(lz4_flex::frame::BlockSize::Max64KB);
         let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
         io::copy(&mut io::repeat(7).take(max as u64), &mut encoder).unwrap();

@@ -62,7 +62,8 @@ impl Header {
         if frame.try_get_u32_le().map_err(cut_short)? != MAGIC {
             return Err(invalid("unknown magic"));
         }
-        let (flags, block) = (frame.try_get_u8().map_err(cut_short)?, frame.try_get_u8().map_err(cut_short)?);
+        let flags = frame.try_get_u8().map_err(cut_short)?;
+        let block = frame.try_get_u8().map_err(cut_short)?;
         let max_block = match (block >> 4) & 7 {
             size @ 4..=7 => 1 << (8 + 2 * size),
             _ => return Err(invalid("unknown block size")),

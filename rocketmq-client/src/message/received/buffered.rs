@@ -59,7 +59,8 @@ impl BufferedMessage {
         }
         let mut messages = Vec::with_capacity(count_records(body).filter(|count| *count >= MIN_RECORDS)?);
         let response = Arc::new(Response { body: body.clone(), queue: queue.clone() });
-        let (mut start, mut previous) = (0, None);
+        let mut start = 0;
+        let mut previous = None;
         while start < body.len() {
             let bytes = first_record(&body[start..]).ok()?;
             let record = BorrowedRecord::parse(bytes).ok()?;
@@ -136,8 +137,8 @@ impl From<ReceivedMessage> for BufferedMessage {
 impl CheckedRecord {
     fn message(&self) -> ReceivedMessage {
         let record = self.parse();
-        let (properties, body) =
-            (lossy_text(record.properties).into_owned(), Bytes::copy_from_slice(record.body));
+        let properties = lossy_text(record.properties).into_owned();
+        let body = Bytes::copy_from_slice(record.body);
         ReceivedMessage::new(Content::new(&record, self.response.queue.clone(), properties, body))
     }
 

@@ -35,7 +35,8 @@ impl ReceivedMessageBuilder {
         flag: i32,
         encode: impl FnOnce(&UniqueKey) -> Option<String>,
     ) -> Self {
-        let (now, host) = (timestamp(wall_clock()), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        let now = timestamp(wall_clock());
+        let host = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let key = UniqueKeys::at(host.ip()).next(Instant::now());
         Self(Content {
             original_topic: Some(Arc::clone(&topic)),

@@ -123,8 +123,8 @@ impl ReceivedMessages {
         match record.check(bytes) {
             Ok(()) => self.read(record),
             Err(error) => {
-                let (body, sys_flag) =
-                    (release_shared(record.body.clone(), self.response_len), record.sys_flag);
+                let body = release_shared(record.body.clone(), self.response_len);
+                let sys_flag = record.sys_flag;
                 let header = ReceivedMessage::new(self.content(record)).with_unreadable_body(body, sys_flag);
                 Err(CorruptMessage::of(header, error.into()))
             }
@@ -133,7 +133,8 @@ impl ReceivedMessages {
 
     /// Returns the message of a record. `None` if it is a batch, which is now in `self.batch`.
     fn read(&mut self, mut record: StoredRecord) -> Result<Option<PackedMessage>, CorruptMessage> {
-        let (body, sys_flag) = (mem::take(&mut record.body), record.sys_flag);
+        let body = mem::take(&mut record.body);
+        let sys_flag = record.sys_flag;
         let content = self.content(record);
         let compressed = (sys_flag & COMPRESSED != 0).then(|| CompressedBody {
             stored: release_shared(body.clone(), self.response_len),

@@ -72,10 +72,13 @@ pub(crate) struct RecordPosition {
 impl RecordPosition {
     /// Reads the position from the bytes of a record. `None` if they are too few, or do not begin as a record.
     pub(crate) fn read(mut record: &[u8]) -> Option<Self> {
-        let (_length, magic) = (record.try_get_u32().ok()?, record.try_get_u32().ok()?);
-        let (_checksum, queue_id) = (record.try_get_u32().ok()?, record.try_get_i32().ok()?);
+        let _length = record.try_get_u32().ok()?;
+        let magic = record.try_get_u32().ok()?;
+        let _checksum = record.try_get_u32().ok()?;
+        let queue_id = record.try_get_i32().ok()?;
         let _flag = record.try_get_i32().ok()?;
-        let (queue_offset, log_offset) = (record.try_get_i64().ok()?, record.try_get_i64().ok()?);
+        let queue_offset = record.try_get_i64().ok()?;
+        let log_offset = record.try_get_i64().ok()?;
         matches!(magic, MAGIC_V1 | MAGIC_V2).then_some(Self { queue_id, queue_offset, log_offset })
     }
 }

@@ -39,7 +39,8 @@ fn a_record_of_java_is_read_and_written_byte_for_byte() {
 
 #[test]
 fn a_corrupt_record_hides_no_other_unless_its_length_is_corrupt() {
-    let (good, length) = (java(), java().len());
+    let good = java();
+    let length = java().len();
     let mut bad = good.to_vec();
     bad[7] = 0;
     let body = [&good[..], &bad, &good].concat();

@@ -31,7 +31,8 @@ mod tests {
 
     #[test]
     fn each_broker_gets_a_line_a_minute_and_is_forgotten_after_it() {
-        let (brokers, start) = (LoggedBrokers::default(), Instant::now());
+        let brokers = LoggedBrokers::default();
+        let start = Instant::now();
         let due = |broker, seconds| brokers.is_due(broker, start + Duration::from_secs(seconds));
         assert_eq!([due("a", 0), due("a", 59), due("b", 59), due("a", 60)], [true, false, true, true]);
         assert!(due("c", 1_000));

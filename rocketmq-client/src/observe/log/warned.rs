@@ -11,7 +11,8 @@ pub(super) struct WrittenWarnings(Mutex<BTreeSet<(&'static str, Box<str>)>>);
 impl WrittenWarnings {
     /// Remembers the `warning` about `subject`, and returns whether it is new.
     pub(super) fn is_first(&self, warning: &'static str, subject: &str) -> bool {
-        let (key, mut written) = ((warning, subject.into()), self.0.lock());
+        let key = (warning, subject.into());
+        let mut written = self.0.lock();
         if written.len() >= MAX_WARNINGS && !written.contains(&key) {
             written.clear();
         }

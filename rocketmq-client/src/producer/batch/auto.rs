@@ -52,7 +52,8 @@ impl<'p> AutoSend<'p> {
         let deadline =
             options.deadline.unwrap_or_else(|| RequestDeadline::from(began, producer.settings.timeout));
         // Taken before the check, so that a later shutdown waits for this send.
-        let (in_progress, limits) = (producer.member.begin(), &producer.batcher.limits);
+        let in_progress = producer.member.begin();
+        let limits = &producer.batcher.limits;
         let may_join = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
             && !producer.member.is_closed()
             && batch::size_bound(&message) <= producer.batcher.max_bytes()

@@ -173,7 +173,8 @@ impl<'a> BatchSender<'a> {
 
     /// Records metrics, spans and traces for stored submitted messages. Skips building receipts if only metrics are needed.
     fn observe(self, entries: &[BatchEntry], end: &BatchEnd) {
-        let (producer, now) = (self.producer, Instant::now());
+        let producer = self.producer;
+        let now = Instant::now();
         if producer.client.trace.is_none() && entries.iter().all(|entry| entry.span.is_none()) {
             return producer
                 .metrics
@@ -202,7 +203,9 @@ impl Sending<'_> {
 
     /// Keeps the messages that `filter` accepts, and fails the others with the request's error.
     pub(super) fn end_except(&mut self, end: &mut BatchEnd, filter: impl Fn(&BatchEntry) -> bool) {
-        let (mut left, mut failed, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+        let mut left = Vec::new();
+        let mut failed = Vec::new();
+        let mut errors = Vec::new();
         for (index, entry) in mem::take(&mut self.entries).into_iter().enumerate() {
             if !filter(&entry)
                 && let Err(error) = entry.outcome(index, end)

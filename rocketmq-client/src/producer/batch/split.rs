@@ -122,8 +122,8 @@ async fn send_batches(
     limits: BatchLimits,
     options: SendOptions,
 ) -> Result<Vec<SentBatch>, SendError> {
-    let (max_size, added_bytes) =
-        (producer.settings.max_message_size, producer.client.propagation.added_bytes());
+    let max_size = producer.settings.max_message_size;
+    let added_bytes = producer.client.propagation.added_bytes();
     let requests = match split(messages, limits, max_size, added_bytes) {
         Ok(requests) => requests,
         Err(error) => {
@@ -186,7 +186,9 @@ fn split(
 ) -> Result<Vec<Range<usize>>, MessageError> {
     let Some(first) = messages.first() else { return Ok(Vec::new()) };
     let max_bytes = limits.max_bytes.min(max_message_size);
-    let (mut requests, mut start, mut bytes) = (Vec::new(), 0, 0);
+    let mut requests = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0;
     for (index, message) in messages.iter().enumerate() {
         batch::check(first, index, message, max_message_size)?;
         let size = batch::size_bound(message);
@@ -223,7 +225,8 @@ fn prepare<'a>(
     producer: &'a ProducerState,
     messages: &'a [Message],
 ) -> (ObservedSend<'a>, Cow<'a, [Message]>) {
-    let (observed, mut messages) = (ObservedSend::begin(producer, messages), Cow::Borrowed(messages));
+    let observed = ObservedSend::begin(producer, messages);
+    let mut messages = Cow::Borrowed(messages);
     if producer.changes_messages() {
         observed.prepare(messages.to_mut());
     }

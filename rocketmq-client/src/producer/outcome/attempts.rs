@@ -295,7 +295,8 @@ mod tests {
     };
 
     fn attempt(number: u32, certainty: Certainty) -> Attempt {
-        let (deadline, now) = (RequestDeadline::never(), Instant::now());
+        let deadline = RequestDeadline::never();
+        let now = Instant::now();
         let kind = SendErrorKind::Answer { code: Code(2), remark: "busy".into() };
         Attempt {
             number,

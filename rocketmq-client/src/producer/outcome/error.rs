@@ -259,7 +259,8 @@ impl FailedOperation for FailedSend {
     /// Describes the whole send, with the connection details of its last attempt.
     fn line(&self) -> FailureLine<'_> {
         let error = &self.error;
-        let (stage, certainty) = (error.stage(), error.certainty());
+        let stage = error.stage();
+        let certainty = error.certainty();
         let mut line = FailureLine::new(error.code_id(), stage, certainty, error.stage_clock());
         line.client_stalled = self.client_stalled;
         if let Some(last) = error.attempts().last() {

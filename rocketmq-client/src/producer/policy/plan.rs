@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn an_attempt_gets_a_share_of_the_time_only_if_another_may_follow() {
         let now = Instant::now();
-        let (deadline, never) = (RequestDeadline::from(now, 900 * MS), RequestDeadline::never());
+        let deadline = RequestDeadline::from(now, 900 * MS);
+        let never = RequestDeadline::never();
         for (deadline, alternative, duplicates, start_within, end_within) in [
             (deadline, Alternative::Available, Duplicates::Allow, 450 * MS, 600 * MS),
             (deadline, Alternative::Available, Duplicates::Forbid, 450 * MS, 900 * MS),

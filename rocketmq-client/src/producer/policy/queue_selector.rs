@@ -108,7 +108,8 @@ const fn long_hash(number: i64) -> i32 {
 /// Lamping and Veach's jump consistent hash, which returns an index below `buckets`. The arithmetic matches Guava's `consistentHash`, which brokers use.
 fn jump_hash(hash_code: i32, buckets: u64) -> i32 {
     let buckets = i32::try_from(buckets).unwrap_or(i32::MAX);
-    let (mut state, mut index) = (i64::from(hash_code).cast_unsigned(), 0);
+    let mut state = i64::from(hash_code).cast_unsigned();
+    let mut index = 0;
     loop {
         state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
         let fraction = f64::from(((state >> 33) as i32).wrapping_add(1)) / f64::from(1_u32 << 31);

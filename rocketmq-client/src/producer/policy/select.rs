@@ -126,7 +126,8 @@ impl TriedBrokers {
             first
         } else {
             let order = |index: &usize| {
-                let (health, ready_at) = (health.of(*index), self.ready_at(&brokers[*index]));
+                let health = health.of(*index);
+                let ready_at = self.ready_at(&brokers[*index]);
                 (health == Health::Unreachable, ready_at, health)
             };
             let usable = rotation(brokers.len(), first, route.round(turn))

@@ -88,7 +88,9 @@ impl MissingReply {
 impl fmt::Display for MissingReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(receipt) = self;
-        let (id, queue, ms) = (receipt.message_id(), receipt.queue(), receipt.elapsed().as_millis());
+        let id = receipt.message_id();
+        let queue = receipt.queue();
+        let ms = receipt.elapsed().as_millis();
         write!(f, "no reply: request {id} is stored in {queue}, and was not answered within {ms} ms")
     }
 }

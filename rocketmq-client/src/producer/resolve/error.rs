@@ -29,8 +29,10 @@ pub(super) struct ResolveReport {
 impl ResolveError {
     pub(super) fn new(report: ResolveReport) -> Self {
         // An invalid topic or message id may have any length.
-        let (topic, message_id) = (&report.topic, &report.message_id);
-        let (topic, message_id) = (Excerpt::name(topic).into(), Excerpt::name(message_id).into());
+        let topic = &report.topic;
+        let message_id = &report.message_id;
+        let topic = Excerpt::name(topic).into();
+        let message_id = Excerpt::name(message_id).into();
         Self(Arc::new(ResolveReport { topic, message_id, ..report }))
     }
 

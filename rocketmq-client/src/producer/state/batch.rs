@@ -173,7 +173,8 @@ impl BatchEnd {
         deadline: RequestDeadline,
     ) -> Result<SendReceipt, SendError> {
         let index = self.position(index);
-        let (message_id, budget) = (self.keys[index], deadline.budget());
+        let message_id = self.keys[index];
+        let budget = deadline.budget();
         let part = BatchPart { index, message_id, bytes, budget, began, batch_began: self.began };
         match &self.result {
             Ok(receipt) => Ok(receipt.of_message(&part)),
@@ -204,7 +205,8 @@ impl BatchEnd {
 impl Batch {
     /// Creates a batch with capacity for `expected` messages, and returns the slot of `first`.
     pub(super) fn begin(origin: Origin, first: BatchEntry, turns: &Arc<Turns>, expected: usize) -> BatchSlot {
-        let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
+        let entries = Vec::with_capacity(expected);
+        let slots = Vec::with_capacity(expected);
         let at = first.deadline.at();
         let margin = first.deadline.remaining(first.began) / 10;
         let similar = at.map(|at| at - margin)..=at.map(|at| at.checked_add(margin).unwrap_or(at));
@@ -217,7 +219,9 @@ impl Batch {
             is_abandoned: Notify::new(),
             stored: OnceLock::new(),
         });
-        let (began, deadline, bytes) = (first.began, first.deadline, first.message.body().len());
+        let began = first.began;
+        let deadline = first.deadline;
+        let bytes = first.message.body().len();
         let number = batch.gathered.lock().add(first, origin);
         BatchSlot { batch, number, began, deadline, bytes }
     }
@@ -237,7 +241,9 @@ impl Batch {
             self.close();
             return Err(Box::new(entry));
         }
-        let (began, deadline, bytes) = (entry.began, entry.deadline, entry.message.body().len());
+        let began = entry.began;
+        let deadline = entry.deadline;
+        let bytes = entry.message.body().len();
         let number = gathered.add(entry, self.origin);
         drop(gathered);
         Ok(BatchSlot { batch: self, number, began, deadline, bytes })

@@ -84,7 +84,10 @@ impl RecallHandle {
         let text = String::from_utf8(ENCODING.decode(text).ok()?).ok()?;
         let mut parts = text.split(' ').map(str::to_owned);
         parts.next().filter(|version| version == VERSION)?;
-        let (topic, broker, due, unique_key) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+        let topic = parts.next()?;
+        let broker = parts.next()?;
+        let due = parts.next()?;
+        let unique_key = parts.next()?;
         parts.next().is_none().then_some(Self { topic, broker, due: due.parse().ok()?, unique_key })
     }
 }

@@ -74,7 +74,8 @@ async fn a_silent_connection_is_retired_by_the_second_tombstone_if_the_first_was
         Transport::builder(TransportConfig::default()).connector(connector.clone()).build().unwrap();
     let peer: Peer = "broker:10911".parse().unwrap();
     let call_and_drop = |drop_after, timeout| {
-        let (transport, peer) = (transport.clone(), peer.clone());
+        let transport = transport.clone();
+        let peer = peer.clone();
         tokio::spawn(async move {
             let deadline = RequestDeadline::after(timeout);
             tokio::select! {

@@ -47,7 +47,8 @@ impl FieldError {
 
 impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, expected) = (Excerpt::name(self.name), Excerpt::name(self.expected));
+        let name = Excerpt::name(self.name);
+        let expected = Excerpt::name(self.expected);
         match &self.value {
             Some(value) => write!(f, "field {name} is {:?}, expected {expected}", Excerpt::value(value)),
             None => write!(f, "field {name} is missing, expected {expected}"),

@@ -132,7 +132,8 @@ static ESCAPES: [u64; 128] = {
     let mut escapes = [0; 128];
     let mut byte = 0;
     while byte < 128 {
-        let (high, low) = (HEX[byte >> 4], HEX[byte & 15]);
+        let high = HEX[byte >> 4];
+        let low = HEX[byte & 15];
         let escape = match byte as u8 {
             letter @ (b'"' | b'\\') => [b'\\', letter, 0, 0, 0, 0, 0, 2],
             b'\n' => *b"\\n\0\0\0\0\0\x02",

@@ -51,7 +51,8 @@ fn a_header_without_fields_has_no_ext_fields() {
 
 #[test]
 fn flags_mark_one_way_requests_and_responses() {
-    let (options, limits) = (EncodeOptions::default(), FrameLimits::default());
+    let options = EncodeOptions::default();
+    let limits = FrameLimits::default();
     let request = Request { code: Code(37), header: &(), body: Bytes::new() };
     let oneway = decode(&request.encode_oneway(Opaque(1), options, &limits).unwrap()).unwrap();
     assert_eq!((oneway.flag(), oneway.is_oneway()), (2, true));

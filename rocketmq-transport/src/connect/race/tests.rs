@@ -244,7 +244,8 @@ async fn the_oldest_dial_ends_when_too_many_are_in_flight() {
             }
         }
     };
-    let (long, progress) = (RequestDeadline::after(ms(600_000)), DialProgress::default());
+    let long = RequestDeadline::after(ms(600_000));
+    let progress = DialProgress::default();
     tokio::select! {
         _ = race.run(long, &progress) => panic!("nobody connects"),
         maximum = maximum => assert_eq!(maximum, MAX_DIALS_IN_FLIGHT),

@@ -36,7 +36,8 @@ where
     };
     let connected = match proxy.secrets() {
         Some(secrets) => {
-            let (user, password) = (&secrets.user, &secrets.password);
+            let user = &secrets.user;
+            let password = &secrets.password;
             Socks5Stream::connect_with_password_and_socket(io, target, user, password).await?
         }
         None => Socks5Stream::connect_with_socket(io, target).await?,

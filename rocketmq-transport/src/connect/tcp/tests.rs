@@ -95,14 +95,16 @@ async fn the_error_of_a_refused_dial_has_its_kind_and_address() {
 
 #[tokio::test]
 async fn the_next_address_is_tried_after_one_that_refuses() {
-    let ((_taken, closed), (_listener, open)) = (refusing(), listening().await);
+    let (_taken, closed) = refusing();
+    let (_listener, open) = listening().await;
     let stream = connector_to(vec![closed, open]).connect(&named(), in_a_minute()).await.unwrap();
     assert_eq!(stream.remote, Some(open));
 }
 
 #[tokio::test]
 async fn the_error_has_every_refused_address() {
-    let ((_taken, first), (_taken_too, second)) = (refusing(), refusing());
+    let (_taken, first) = refusing();
+    let (_taken_too, second) = refusing();
     let error = connector_to(vec![first, second]).connect(&named(), in_a_minute()).await.unwrap_err();
     let text = error.to_string();
     assert!(text.contains(&first.to_string()) && text.contains(&second.to_string()), "{text}");

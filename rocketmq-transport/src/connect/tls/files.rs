@@ -74,7 +74,8 @@ impl TlsFiles {
     pub(super) async fn current(self: &Arc<Self>) -> CurrentTls {
         if self.config.files().next().is_some() {
             let refresh = async {
-                let (files, reading) = (Arc::clone(self), Arc::clone(&self.reading).lock_owned().await);
+                let files = Arc::clone(self);
+                let reading = Arc::clone(&self.reading).lock_owned().await;
                 let read = spawn_blocking(move || {
                     files.refresh();
                     drop(reading);

@@ -82,7 +82,8 @@ impl Gauge {
     }
 
     fn refusal(&self, level: Level, dimension: Dimension, asked: Cost) -> Refusal {
-        let (limit, used) = (self.limit, self.used());
+        let limit = self.limit;
+        let used = self.used();
         let (limit, in_use, asked) = match dimension {
             Dimension::Requests => (limit.requests, used.requests, asked.requests),
             Dimension::Bytes => (limit.bytes, used.bytes, asked.bytes),

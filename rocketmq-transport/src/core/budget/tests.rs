@@ -39,7 +39,8 @@ fn a_refusal_by_bytes_does_not_change_the_request_count() {
 #[test]
 fn a_refused_large_request_never_makes_a_concurrent_small_one_fail() {
     let tree = BudgetTree::new(two_peer_limits(10, 1_000));
-    let (large, small) = (tree.peer(), tree.peer());
+    let large = tree.peer();
+    let small = tree.peer();
     let _held = try_acquire_data(&large, 500).expect("the budget is empty");
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -104,7 +105,8 @@ fn a_request_larger_than_a_limit_is_refused_as_too_large_and_never_waits() {
 fn a_saturated_peer_leaves_other_peers_their_share() {
     let client = Limit { requests: 4, bytes: 400 };
     let tree = BudgetTree::new(Limits { client, ..two_peer_limits(2, 200) });
-    let (saturated, other) = (tree.peer(), tree.peer());
+    let saturated = tree.peer();
+    let other = tree.peer();
     let _held = [(); 2].map(|()| try_acquire_data(&saturated, 1).expect("its share"));
     let mut waiters: Vec<_> = (0..10).map(|_| TestWaiter::new(&saturated, Class::Data, 1)).collect();
     assert!(waiters.iter_mut().all(TestWaiter::is_pending));

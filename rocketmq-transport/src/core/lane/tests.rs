@@ -257,8 +257,10 @@ proptest! {
         steps in prop::collection::vec((0..3u8, any::<prop::sample::Index>()), 1..80),
     ) {
         let test = TestLanes::new();
-        let (mut control, mut data) = (VecDeque::new(), VecDeque::new());
-        let (mut records, mut peak) = (Vec::new(), [0, 0]);
+        let mut control = VecDeque::new();
+        let mut data = VecDeque::new();
+        let mut records = Vec::new();
+        let mut peak = [0, 0];
         for (opaque, (kind, at)) in (0..).zip(steps) {
             match kind {
                 0 => {

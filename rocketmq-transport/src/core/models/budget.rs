@@ -27,7 +27,8 @@ fn two_threads_never_exceed_the_limit_and_release_everything() {
         let peer = Arc::new(tree.peer());
         let is_free = Arc::new(AtomicBool::new(true));
         let worker = {
-            let (peer, is_free) = (Arc::clone(&peer), Arc::clone(&is_free));
+            let peer = Arc::clone(&peer);
+            let is_free = Arc::clone(&is_free);
             move || {
                 if let Ok(mut permit) = peer.try_acquire(Class::Data, request_cost(100), now()) {
                     assert!(is_free.swap(false, SeqCst), "two threads hold the only permit");
@@ -108,16 +109,14 @@ fn waiters_of_two_peers_are_both_served_while_a_third_peer_acquires_and_releases
         let client = Limit { requests: 1, bytes: 100 };
         let tree = BudgetTree::new(Limits { client, ..uniform_limits(1, 100) });
         let held = tree.retain(100, now).expect("the budget is empty");
-        let (tree, waiters) = (
-            tree.clone(),
-            [(); 2].map(|()| {
-                let tree = tree.clone();
-                thread::spawn(move || {
-                    let peer = tree.peer();
-                    drop(wait(&mut acquire_data(&peer, 100)));
-                })
-            }),
-        );
+        let tree = tree.clone();
+        let waiters = [(); 2].map(|()| {
+            let tree = tree.clone();
+            thread::spawn(move || {
+                let peer = tree.peer();
+                drop(wait(&mut acquire_data(&peer, 100)));
+            })
+        });
         drop(held);
         let third = tree.peer();
         drop(third.try_acquire(Class::LongPoll, request_cost(100), now()));

@@ -20,10 +20,12 @@ use crate::core::{
 #[test]
 fn a_record_pushed_during_a_close_ends_and_is_not_kept() {
     check(|| {
-        let (fixture, lanes) = (Fixture::new(), Arc::new(Lanes::new()));
+        let fixture = Fixture::new();
+        let lanes = Arc::new(Lanes::new());
         let record = fixture.record(1, fixture.terms(1_000));
         let closer = {
-            let (lanes, record) = (Arc::clone(&lanes), Arc::clone(&record));
+            let lanes = Arc::clone(&lanes);
+            let record = Arc::clone(&record);
             let at = fixture.at(10);
             thread::spawn(move || {
                 lanes.close();
@@ -44,10 +46,12 @@ fn a_record_pushed_during_a_close_ends_and_is_not_kept() {
 #[test]
 fn the_writer_receives_every_frame_and_the_close() {
     check(|| {
-        let (fixture, lanes) = (Fixture::new(), Arc::new(Lanes::new()));
+        let fixture = Fixture::new();
+        let lanes = Arc::new(Lanes::new());
         let record = fixture.record(1, fixture.terms(1_000));
         let caller = {
-            let (lanes, record) = (Arc::clone(&lanes), Arc::clone(&record));
+            let lanes = Arc::clone(&lanes);
+            let record = Arc::clone(&record);
             thread::spawn(move || lanes.push(&record).is_ok())
         };
         let closer = {
@@ -84,7 +88,8 @@ fn the_writer_receives_every_frame_and_the_close() {
 #[test]
 fn a_push_wakes_the_writer_after_the_socket_was_full() {
     check(|| {
-        let (fixture, lanes) = (Fixture::new(), Arc::new(Lanes::new()));
+        let fixture = Fixture::new();
+        let lanes = Arc::new(Lanes::new());
         let record = fixture.record(1, fixture.terms(1_000));
         let caller = {
             let lanes = Arc::clone(&lanes);
@@ -100,12 +105,15 @@ fn a_push_wakes_the_writer_after_the_socket_was_full() {
 #[test]
 fn a_withdrawn_record_leaves_its_lane_and_its_slot_can_be_reused() {
     check(|| {
-        let (fixture, lanes) = (Fixture::new(), Arc::new(Lanes::new()));
+        let fixture = Fixture::new();
+        let lanes = Arc::new(Lanes::new());
         let first = fixture.record(1, fixture.terms(1_000));
         let second = fixture.record(2, fixture.terms(1_000));
         lanes.push(&first).expect("the lanes are open");
         let caller = {
-            let (lanes, first, second) = (Arc::clone(&lanes), Arc::clone(&first), Arc::clone(&second));
+            let lanes = Arc::clone(&lanes);
+            let first = Arc::clone(&first);
+            let second = Arc::clone(&second);
             let at = fixture.at(10);
             thread::spawn(move || {
                 assert_eq!(first.cancel(Cancellation::Dropped, at), Effect::Withdrawn);

@@ -21,7 +21,9 @@ fn a_submitted_request_wakes_the_writer_and_is_ended_by_the_close() {
         let lanes = table.lanes();
         let records = [1, 2].map(|opaque| fixture.record(opaque, fixture.terms(1_000)));
         let caller = {
-            let (table, records, at) = (Arc::clone(&table), records.clone(), fixture.at(10));
+            let table = Arc::clone(&table);
+            let records = records.clone();
+            let at = fixture.at(10);
             thread::spawn(move || {
                 records.map(|record| table.submit(&record, Expiry::ByConnection, at).is_ok())
             })

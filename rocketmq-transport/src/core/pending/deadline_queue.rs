@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn an_addition_checks_few_items_on_average() {
-        let (at, checks) = (Instant::now(), std::cell::Cell::new(0));
+        let at = Instant::now();
+        let checks = std::cell::Cell::new(0);
         let mut queue = DeadlineQueue::default();
         for item in 0..1_000 {
             queue.add(at, item, |_| {

@@ -312,7 +312,8 @@ impl GenerationTable {
 
     pub(crate) fn counts(&self) -> RequestCounts {
         let inner = self.inner.lock();
-        let (pending, tombstones) = (inner.pending() as u64, inner.tombstones.count() as u64);
+        let pending = inner.pending() as u64;
+        let tombstones = inner.tombstones.count() as u64;
         RequestCounts { pending, tombstones, ..inner.counts }
     }
 }

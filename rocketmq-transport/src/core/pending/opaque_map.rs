@@ -97,7 +97,8 @@ impl<T> OpaqueMap<T> {
     /// Removes all values. They are in no order.
     pub(super) fn take(&mut self) -> impl Iterator<Item = T> {
         self.in_ring = 0;
-        let (ring, old) = (mem::take(&mut self.ring), mem::take(&mut self.old));
+        let ring = mem::take(&mut self.ring);
+        let old = mem::take(&mut self.old);
         ring.into_iter().flatten().map(|(_, value)| value).chain(old.into_values())
     }
 

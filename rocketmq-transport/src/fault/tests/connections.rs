@@ -93,7 +93,8 @@ async fn stop_reading_answers_only_the_requests_read_before() {
 async fn a_slow_connection_is_read_after_its_delay_and_the_next_one_at_once() {
     let slow = ConnectionFault::Slow(Duration::from_secs(2));
     let script = FaultScript::new([Fault::on_connection(slow).times(1)]);
-    let (mut first, mut second) = (FaultyServer::new(&script), FaultyServer::new(&script));
+    let mut first = FaultyServer::new(&script);
+    let mut second = FaultyServer::new(&script);
     let start = Instant::now();
     assert_eq!(second.call(1, 1).await, (1, 0));
     assert_eq!(start.elapsed(), Duration::ZERO);

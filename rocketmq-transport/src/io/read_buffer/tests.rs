@@ -16,7 +16,8 @@ fn frame(opaque: i32, len: usize) -> Vec<u8> {
 /// Reads `stream` in parts, whose lengths are `parts` in turn, and takes each frame as soon as it has arrived.
 fn read(mut stream: &[u8], parts: &[usize], mut see: impl FnMut(&ReadBuffer)) -> Vec<Command> {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let (mut buffer, mut commands) = (ReadBuffer::new(), Vec::new());
+    let mut buffer = ReadBuffer::new();
+    let mut commands = Vec::new();
     for len in parts.iter().cycle() {
         let (mut part, rest) = stream.split_at((*len).min(stream.len()));
         while !part.is_empty() {
@@ -83,7 +84,8 @@ fn small_frames_share_chunks_and_keep_little_memory_alive() {
 
 #[test]
 fn a_frame_above_the_chunk_limit_has_memory_of_its_own() {
-    let (small, larger) = (frame(1, 5), frame(2, MAX_SHARED));
+    let small = frame(1, 5);
+    let larger = frame(2, MAX_SHARED);
     let mut buffer = ReadBuffer::new();
     buffer.bytes = [small, larger].concat();
     buffer.next(&FrameLimits::default()).unwrap().unwrap();

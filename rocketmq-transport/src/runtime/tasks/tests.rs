@@ -21,7 +21,8 @@ fn started_by(caller: &Runtime, tasks: &Tasks) -> Option<Id> {
 
 #[test]
 fn tasks_stay_in_the_runtime_of_the_first_use_until_it_ends() {
-    let (first, second) = (runtime(), runtime());
+    let first = runtime();
+    let second = runtime();
     let tasks = Tasks::new(None);
     assert_eq!(started_by(&first, &tasks), Some(first.handle().id()));
     assert_eq!(started_by(&second, &tasks), None, "it runs when the first runtime is driven again");
@@ -40,7 +41,8 @@ fn a_task_without_a_live_runtime_is_returned() {
 
 #[test]
 fn a_stalled_runtime_is_replaced_after_a_second() {
-    let (stalled, driven) = (runtime(), runtime());
+    let stalled = runtime();
+    let driven = runtime();
     let tasks = Tasks::new(Some(stalled.handle().clone()));
     driven.block_on(async {
         tokio::time::pause();

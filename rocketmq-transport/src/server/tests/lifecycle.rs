@@ -11,7 +11,8 @@ use crate::core::failure::RetireReason;
 async fn a_malformed_frame_closes_only_its_connection() {
     let handler = ScriptedHandler::new();
     let server = bind(&handler, ServerConfig::default()).await;
-    let (mut good, mut bad) = (dial(&server).await, dial(&server).await);
+    let mut good = dial(&server).await;
+    let mut bad = dial(&server).await;
     good.send(request(1, "wait")).await;
     bad.send("GET / HTTP/1.1\r\n\r\n").await;
     assert!(bad.receive().await.is_none());
@@ -119,7 +120,8 @@ async fn panics_in_connected_and_disconnected_do_not_affect_the_server() {
 async fn close_finishes_the_requests_in_flight_and_accepts_no_more() {
     let handler = ScriptedHandler::new();
     let server = bind(&handler, patient()).await;
-    let (mut busy, mut idle) = (dial(&server).await, dial(&server).await);
+    let mut busy = dial(&server).await;
+    let mut idle = dial(&server).await;
     busy.send(request(1, "wait")).await;
     idle.send(request(1, "hello")).await;
     assert_eq!(idle.expect().await.0, 1);
@@ -201,7 +203,8 @@ async fn accept_errors_are_retried_after_growing_pauses() {
     let incoming = move |_: &mut Context<'_>| script.pop_front().map_or(Poll::Pending, Poll::Ready);
 
     let shared = ServerShared::new(ScriptedHandler::new(), ServerConfig::default());
-    let (start, stop) = (Instant::now(), CancellationToken::new());
+    let start = Instant::now();
+    let stop = CancellationToken::new();
     let accepting = tokio::spawn(accept(incoming, shared, stop.clone()));
     let mut client = FrameClient::new(far);
     client.send(request(1, "hello")).await;
@@ -216,7 +219,8 @@ async fn accept_errors_are_retried_after_growing_pauses() {
 async fn close_interrupts_the_pause_after_an_accept_error() {
     let incoming = |_: &mut Context<'_>| Poll::Ready(Err(io::ErrorKind::Other.into()));
     let shared = ServerShared::new(ScriptedHandler::new(), ServerConfig::default());
-    let (start, stop) = (Instant::now(), CancellationToken::new());
+    let start = Instant::now();
+    let stop = CancellationToken::new();
     let accepting = tokio::spawn(accept(incoming, shared, stop.clone()));
     yield_now().await;
     stop.cancel();

@@ -117,7 +117,8 @@ impl<S: MessageSource> ConsumeRun<S> {
         interrupt: &CancellationToken,
     ) -> Result<bool, CommandError> {
         let mut write = LineWrite::begin(messages.iter().map(|message| self.format.line(message)).collect());
-        let (count, mut messages) = (messages.len(), messages.into_iter());
+        let count = messages.len();
+        let mut messages = messages.into_iter();
         let ended = loop {
             let waited = interrupt.run_until_cancelled(write.wait()).await;
             let new = write.written() - (count - messages.len());

@@ -73,7 +73,8 @@ async fn list(args: ListGroupsArgs) -> Result<(), CommandError> {
 async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
-    let (change, brokers) = (change(&args), args.brokers.selection());
+    let change = change(&args);
+    let brokers = args.brokers.selection();
     if args.update {
         match admin.update_group(name, change, &brokers).await {
             Err(AdminError::GroupNotFound(_)) => {}
@@ -131,7 +132,9 @@ async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
             list_cell(members)
         )));
     }
-    let (mut brokers, mut rows, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+    let mut brokers = Vec::new();
+    let mut rows = Vec::new();
+    let mut lines = Vec::new();
     for (broker, group) in successes(&found).filter(|(_, group)| group.exists()) {
         let topics: BTreeSet<_> = group.queues.iter().map(|it| it.queue.topic()).collect();
         let lag = group.queues.iter().filter_map(GroupQueue::lag).fold(0, i64::saturating_add);

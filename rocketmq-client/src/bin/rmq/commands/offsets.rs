@@ -42,13 +42,15 @@ pub(crate) struct OffsetsArgs {
 
 /// Prints the offset of each queue of a topic, or the lag of a consumer group.
 pub(crate) async fn run(args: OffsetsArgs) -> Result<ExitCode, CommandError> {
-    let (began, timeout) = (Instant::now(), args.client.timeout());
+    let began = Instant::now();
+    let timeout = args.client.timeout();
     let client = client(&args.client.connect)?;
     let offsets = client.offsets().timeout(timeout);
     let queues = offsets.queues(&args.topic).await.map_err(failure)?;
     // The lookup of the route is part of the timeout.
     let left = timeout.saturating_sub(began.elapsed());
-    let (offsets, admin) = (offsets.timeout(left), client.admin().timeout(left));
+    let offsets = offsets.timeout(left);
+    let admin = client.admin().timeout(left);
     let read = async {
         match &args.group {
             None => Ok(at_point(&offsets, args.at, queues).await),
@@ -108,7 +110,9 @@ impl OffsetsReport {
             Some(QueueValues::AtPoint { .. }) => table(&["BROKER", "QUEUE", "OFFSET"], rows),
             Some(QueueValues::OfGroup { .. }) => {
                 let table = table(&["BROKER", "QUEUE", "COMMITTED", "LATEST", "LAG"], rows);
-                let (total, known, all) = (lags.iter().sum::<i64>(), lags.len(), self.queues.len());
+                let total = lags.iter().sum::<i64>();
+                let known = lags.len();
+                let all = self.queues.len();
                 let total = match known {
                     0 if self.failures.is_empty() => "the group has committed no offset".to_owned(),
                     0 => "total lag: unknown".to_owned(),
@@ -181,7 +185,8 @@ async fn of_group(
     let mut reports = Vec::with_capacity(committed.len());
     for ((queue, committed), (_, latest)) in committed.iter().zip(latest.iter()) {
         let error = committed.err().or(latest.err());
-        let (committed, latest) = (committed.ok().copied().flatten(), latest.ok().copied());
+        let committed = committed.ok().copied().flatten();
+        let latest = latest.ok().copied();
         // The group may have committed an offset after the latest one was read.
         let lag = committed.zip(latest).map(|(committed, latest)| (latest - committed).max(0));
         reports.push(QueueReport::new(queue, QueueValues::OfGroup { committed, latest, lag }, error));

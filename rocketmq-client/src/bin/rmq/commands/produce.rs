@@ -53,7 +53,8 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         None => LineFormat::Unspecified,
     };
     let input = Input::open(args.content, format, args.count)?.paced(args.sending.period);
-    let (interrupt, snapshots) = (signals::interrupts()?, SnapshotSignal::listen()?);
+    let interrupt = signals::interrupts()?;
+    let snapshots = SnapshotSignal::listen()?;
     let embedded = match args.embedded {
         true => Some(broker::start(EmbeddedBroker::builder()).await?),
         false => None,
@@ -112,7 +113,8 @@ enum StopReason {
 
 impl ProduceRun {
     fn start(worker: Arc<Worker>, concurrency: u64, printer: Printer) -> Self {
-        let (started, mut tasks) = (Instant::now(), JoinSet::new());
+        let started = Instant::now();
+        let mut tasks = JoinSet::new();
         for _ in 0..worker.input.len().map_or(concurrency, |len| len.min(concurrency)) {
             match worker.submits {
                 true => tasks.spawn(Arc::clone(&worker).run_in_order()),

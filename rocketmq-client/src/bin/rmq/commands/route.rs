@@ -37,7 +37,8 @@ pub(crate) async fn run(args: RouteArgs) -> Result<ExitCode, CommandError> {
     let admin = client(&args.client.connect)?.admin().timeout(args.client.timeout());
     let listing = admin.route_listing(&args.topic).await?;
     stderr::warn_if_partial(&listing);
-    let (brokers, elapsed) = (listing.entries, listing.response_time);
+    let brokers = listing.entries;
+    let elapsed = listing.response_time;
     stdout::print(&match args.output {
         OutputFormat::Text => text(&brokers, elapsed).into_bytes(),
         OutputFormat::Json => json::line(&RouteReport {

@@ -37,8 +37,10 @@ pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError>
 
 /// Creates a topic and prints the brokers that have it now.
 async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
-    let (change, brokers) = (change(&args), args.brokers.selection());
-    let (began, admin) = (Instant::now(), admin(&args.client)?);
+    let change = change(&args);
+    let brokers = args.brokers.selection();
+    let began = Instant::now();
+    let admin = admin(&args.client)?;
     let existing = match args.update {
         true => admin.update_topic(&args.topic, change, &brokers).await.map(Some),
         false => admin.route(&args.topic).await.map(|_| None),
@@ -118,7 +120,8 @@ fn settings(settings: TopicSettings) -> Value {
 }
 
 async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
-    let (admin, topic) = (admin(&args.admin.client)?, &args.topic);
+    let admin = admin(&args.admin.client)?;
+    let topic = &args.topic;
     let (route, mut found) = tokio::try_join!(admin.route(topic), admin.describe_topic(topic))?;
     let cluster_of =
         |broker: &str| route.iter().find(|known| known.name == broker).map(|known| &known.cluster);
@@ -129,11 +132,13 @@ async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
         }
     }
     require_plan(&found)?;
-    let (mut rows, mut lines) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut lines = Vec::new();
     for (broker, queues) in successes(&found) {
         let counts = queues.iter().map(|it| it.offsets.end.saturating_sub(it.offsets.start));
-        let (cluster, queues, messages) =
-            (cluster_of(broker), queues.len(), counts.fold(0, i64::saturating_add));
+        let cluster = cluster_of(broker);
+        let queues = queues.len();
+        let messages = counts.fold(0, i64::saturating_add);
         rows.push(vec![optional_cell(cluster), cell(broker), cell(queues), cell(messages)]);
         lines.extend(json::line(&json!({
             "plan": "delete", "topic": topic, "cluster": cluster, "broker": broker, "queues": queues, "messages": messages,

@@ -13,7 +13,9 @@ pub(crate) fn print(text: &str) {
 /// Warns about the queues of `broker` that take messages and cannot be read.
 pub(crate) fn warn_of_unread_queues(broker: &TopicBroker) {
     if broker.read_queues < broker.write_queues {
-        let (name, first, last) = (Excerpt::name(&broker.name), broker.read_queues, broker.write_queues - 1);
+        let name = Excerpt::name(&broker.name);
+        let first = broker.read_queues;
+        let last = broker.write_queues - 1;
         print(&format!(
             "warning: queues {first} to {last} of broker {name} are left out: they are only for sending"
         ));

@@ -113,7 +113,8 @@ impl HandlerError {
     ///
     /// # async fn store(_: &[String]) -> std::io::Result<()> { Ok(()) }
     /// async fn import(batch: Vec<ReceivedMessage>) -> Result<(), HandlerError> {
-    ///     let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    ///     let mut rows = Vec::new();
+    ///     let mut failures = Vec::new();
     ///     for (index, message) in batch.iter().enumerate() {
     ///         match str::from_utf8(message.body()) {
     ///             Ok(row) => rows.push(row.to_owned()),

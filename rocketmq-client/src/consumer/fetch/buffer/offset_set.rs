@@ -107,7 +107,8 @@ mod tests {
             gaps in prop::collection::vec(1..3i64, 1..60),
             removed in prop::collection::vec(0..100i64, 0..100),
         ) {
-            let (mut set, mut expected) = (OffsetSet::default(), BTreeSet::new());
+            let mut set = OffsetSet::default();
+            let mut expected = BTreeSet::new();
             let mut next = 0;
             for gap in gaps {
                 next += gap;

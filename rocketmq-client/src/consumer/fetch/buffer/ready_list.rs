@@ -42,8 +42,8 @@ mod tests {
     use super::*;
 
     fn order(gap: Duration, may_continue: bool) -> String {
-        let (mut list, start) =
-            (ReadyList { waiting: ['a', 'b'].into(), ..ReadyList::default() }, Instant::now());
+        let mut list = ReadyList { waiting: ['a', 'b'].into(), ..ReadyList::default() };
+        let start = Instant::now();
         let serve = |number| {
             let queue = list.waiting[0];
             list.waiting.rotate_left(1);

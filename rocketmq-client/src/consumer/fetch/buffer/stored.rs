@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn a_start_counts_for_one_hold_time_and_only_a_move_back_changes_it() {
-        let (mut stored, now) = (StoredOffset::default(), Instant::now());
+        let mut stored = StoredOffset::default();
+        let now = Instant::now();
         stored.begin(Start { offset: 5, is_stored: true, is_provisional: false }, now);
         stored.moved(8);
         assert_eq!([now, now + MAX_PULL_HOLD].map(|at| stored.recent_start(at)), [Some(5), None]);

@@ -239,7 +239,8 @@ fn a_reset_frees_a_queue_that_waits_for_the_retry_of_a_message() {
 
 #[test]
 fn a_batch_that_has_failed_comes_again_in_its_order_after_its_last_delay() {
-    let (mut queue, now) = (OneQueue::new(0, true), Instant::now());
+    let mut queue = OneQueue::new(0, true);
+    let now = Instant::now();
     queue.add(0..5, |_| Some(0));
     let batch = queue.batch(3);
     assert_eq!((offsets(&batch), offsets(&queue.batch(3))), (vec![0, 1, 2], vec![]));
@@ -255,9 +256,11 @@ fn a_batch_that_has_failed_comes_again_in_its_order_after_its_last_delay() {
 #[test]
 fn in_any_schedule_each_key_keeps_its_order_and_the_offset_is_that_of_the_first_unfinished_message() {
     for seed in 0..200 {
-        let (mut random, mut queue) = (fastrand::Rng::with_seed(seed), OneQueue::new(0, true));
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut queue = OneQueue::new(0, true);
         let key = |offset: i64| Some((offset.unsigned_abs() * 7 + seed) % 5 % 3);
-        let (mut running, mut finished) = (Vec::<Begun>::new(), BTreeSet::new());
+        let mut running = Vec::<Begun>::new();
+        let mut finished = BTreeSet::new();
         for _ in 0..200 {
             let (_, next_offset) = queue.offsets();
             match random.u8(..10) {
@@ -299,7 +302,8 @@ fn in_any_schedule_each_key_keeps_its_order_and_the_offset_is_that_of_the_first_
 
 #[test]
 fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_over_back() {
-    let (mut queue, broker) = (OneQueue::new(10, true), "a".into());
+    let mut queue = OneQueue::new(10, true);
+    let broker = "a".into();
     let error = decode_packed(vec![0xFF; 100].into(), &broker, DecodeLimits::default())
         .find_map(Result::err)
         .unwrap();
@@ -314,7 +318,8 @@ fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_ov
 
 #[test]
 fn buffered_messages_have_waited_since_the_first_of_them_arrived() {
-    let (mut queue, first) = (OneQueue::new(10, true), Instant::now() + Duration::from_secs(1));
+    let mut queue = OneQueue::new(10, true);
+    let first = Instant::now() + Duration::from_secs(1);
     for (offset, now) in [(10, first), (11, first + Duration::from_secs(1))] {
         queue.update(|state| state.add(state.cursor.epoch(), pulled([offset], offset + 1, |_| None), now));
         assert_eq!(queue.state().caught_up_since(), Some(first));

@@ -67,7 +67,8 @@ mod tests {
             (25, IgnoreLater, IgnoreLater, CatchUp),
         ] {
             let verdict = |recent_start, is_first_at_master| {
-                let (is_expected, is_passed) = (stored == 15, stored < 25);
+                let is_expected = stored == 15;
+                let is_passed = stored < 25;
                 decide(Evidence {
                     stored,
                     is_expected,

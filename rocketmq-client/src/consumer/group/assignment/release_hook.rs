@@ -32,7 +32,8 @@ impl ReleaseHook {
             offset: state.offset(),
             is_lost: state.phase() == Phase::Lost,
         })?;
-        let (member, queue) = (Arc::clone(member), queue.clone());
+        let member = Arc::clone(member);
+        let queue = queue.clone();
         let ended = CancellationToken::new();
         let running = ended.clone().drop_guard();
         let task = tokio::spawn(boxed(async move {

@@ -114,7 +114,8 @@ impl OffsetFile {
         let mut written = self.written.lock().await;
         // Another call may have written this revision while this call waited for the lock.
         if *written < own {
-            let (latest, file) = (self.revision.load(SeqCst), Arc::clone(&self));
+            let latest = self.revision.load(SeqCst);
+            let file = Arc::clone(&self);
             spawn_blocking(&Handle::current(), move || file.write()).await??;
             *written = latest;
         }
@@ -135,8 +136,8 @@ impl OffsetFile {
             // The file is closed, and another member may be using it.
             return Err(io::Error::other("the consumer has ended"));
         }
-        let (temporary, content) =
-            (with_suffix(&self.path, ".tmp"), encode(&locked(&self.offsets), &self.group)?);
+        let temporary = with_suffix(&self.path, ".tmp");
+        let content = encode(&locked(&self.offsets), &self.group)?;
         File::create(&temporary)
             .and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()))
             .map_err(context("its .tmp file cannot be written"))?;

@@ -158,7 +158,8 @@ impl ReplicaCopies {
     /// Copies one offset, and returns the value stored. It is capped at the replica's end offset, because after an election the replica would assign the higher offsets to new messages.
     async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
         let namespace = self.routes.namespace();
-        let (group, topic) = (namespace.qualify(&self.group), namespace.qualify(queue.topic()));
+        let group = namespace.qualify(&self.group);
+        let topic = namespace.qualify(queue.topic());
         let at =
             QueueOffsets::of(&self.transport, self.routes.log(), replica, queue, &topic, optional_call());
         let end = match self.end(&at, &group, offset).await {
@@ -214,7 +215,8 @@ pub(super) async fn create_group(
     group: &str,
     queue: &MessageQueue,
 ) {
-    let (group, topic) = (routes.namespace().qualify(group), routes.namespace().qualify(queue.topic()));
+    let group = routes.namespace().qualify(group);
+    let topic = routes.namespace().qualify(queue.topic());
     let pull = PullRequest::new(group, topic, queue.broker(), i32::MAX, 0);
     drop(operation::call(transport, peer, &pull, Bytes::new(), until_silence()).await);
 }

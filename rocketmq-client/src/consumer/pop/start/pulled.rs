@@ -58,7 +58,8 @@ fn rewind_queue<'a>(
     is_known: bool,
 ) -> BoxFuture<'a, Result<(), OffsetError>> {
     boxed(async move {
-        let (client, group) = (&store.client, &*store.group);
+        let client = &store.client;
+        let group = &*store.group;
         let namespace = client.routes.namespace();
         let qualified = namespace.qualify(queue.topic());
         let at = QueueOffsets::of(&client.transport, &client.log, peer, &queue, &qualified, optional_call());
@@ -69,7 +70,8 @@ fn rewind_queue<'a>(
         } else if may_pass(&error) {
             return Err(OffsetError::Operation(error));
         }
-        let (topic, broker) = (queue.topic(), queue.broker());
+        let topic = queue.topic();
+        let broker = queue.broker();
         if client.log.is_first_of("rewind", &format!("{group} {topic} {broker}")) {
             tracing::warn!(
                 group, topic, broker = %Excerpt::name(broker), %error,
@@ -87,7 +89,8 @@ async fn uncommitted_pulls(
     queue: &MessageQueue,
 ) -> Option<Vec<(MessageQueue, i64)>> {
     let namespace = store.client.routes.namespace();
-    let (group, topic) = (namespace.qualify(&store.group), namespace.qualify(queue.topic()));
+    let group = namespace.qualify(&store.group);
+    let topic = namespace.qualify(queue.topic());
     let request = GetConsumeStats { group: &group, topic: Some(&topic) };
     let options = optional_call();
     let stats = operation::call(&store.client.transport, peer, &request, Bytes::new(), options).await;

@@ -152,7 +152,8 @@ fn a_moved_broker_is_healthy_and_so_is_another_one_at_its_old_address() {
 
 #[test]
 fn records_of_ten_thousand_brokers_are_removed_when_they_have_no_effect() {
-    let (mut health, mut now) = (HealthTable::default(), Instant::now());
+    let mut health = HealthTable::default();
+    let mut now = Instant::now();
     for number in 0..10_000 {
         health.record(&address("a", &format!("a{number}:1")), Unreachable, now);
         now += S;

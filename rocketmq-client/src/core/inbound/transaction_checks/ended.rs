@@ -82,7 +82,8 @@ struct EndedEntry {
 impl EndedTransactions {
     /// Adds a decision. If that displaces an unconfirmed commit, returns how many were displaced so far.
     pub(super) fn add(&mut self, id: &str, decision: i32) -> Option<usize> {
-        let (id, number) = (Arc::<str>::from(id), self.next_number);
+        let id = Arc::<str>::from(id);
+        let number = self.next_number;
         self.next_number += 1;
         self.decisions.insert(id.clone(), EndedEntry { number, decision });
         if decision != EndTransaction::COMMIT {

@@ -22,7 +22,9 @@ impl Scan {
         max_messages: usize,
         matches: impl Fn(&MessageContent) -> bool,
     ) -> Self {
-        let (mut messages, mut bytes, mut next_offset) = (Vec::new(), 0, from);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
+        let mut next_offset = from;
         let end_offset = queue.len() as i64;
         for message in queue.skip(usize::try_from(from).unwrap_or(usize::MAX)).take(MAX_EXAMINED) {
             if matches(&message.content) {

@@ -23,7 +23,8 @@ fn describe(it: &ReceivedMessage) -> String {
 
 #[test]
 fn with_any_bit_changed_they_are_as_if_decoded_at_once_or_left_to_the_decoder() {
-    let (original, mut compared) = (four(), 0);
+    let original = four();
+    let mut compared = 0;
     for bit in 0..8 * original.len() {
         let mut body = original.to_vec();
         body[bit / 8] ^= 1 << (bit % 8);

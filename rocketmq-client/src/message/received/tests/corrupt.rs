@@ -105,10 +105,12 @@ fn change() -> impl Strategy<Value = Change> {
 
 impl Change {
     fn apply(&self, bytes: &mut Vec<u8>) {
-        let (end, range) = (bytes.len(), |from: &Index, to: &Index| {
-            let (from, to) = (from.index(bytes.len() + 1), to.index(bytes.len() + 1));
+        let end = bytes.len();
+        let range = |from: &Index, to: &Index| {
+            let from = from.index(bytes.len() + 1);
+            let to = to.index(bytes.len() + 1);
             from.min(to)..from.max(to)
-        });
+        };
         match self {
             Self::Byte(at, byte) => {
                 bytes.iter_mut().skip(at.index(end + 1)).take(1).for_each(|old| *old = *byte)
@@ -146,7 +148,8 @@ proptest! {
     fn changed_records_make_the_reader_neither_panic_nor_loop_nor_take_much_memory(
         records in prop::collection::vec(changed_record(), 1..4),
     ) {
-        let (body, limits) = (Bytes::from(records.concat()), DecodeLimits { max_body_bytes: 1 << 20 });
+        let body = Bytes::from(records.concat());
+        let limits = DecodeLimits { max_body_bytes: 1 << 20 };
         // No message takes less than 22 bytes of a batch.
         let most = records.len() * limits.max_body_bytes / 22;
         let mut count = 0;

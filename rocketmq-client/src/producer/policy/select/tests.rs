@@ -30,14 +30,17 @@ fn name(pick: Option<Pick>) -> String {
 
 #[test]
 fn first_attempts_use_all_queues_in_turn() {
-    let (route, tried) = (route(), TriedBrokers::default());
+    let route = route();
+    let tried = TriedBrokers::default();
     let picks: Vec<_> = (0..7).map(|_| name(tried.pick(&route, route.take_turn(), &HEALTHY))).collect();
     assert_eq!(picks, ["a0", "a1", "a2", "b0", "b1", "c0", "a0"]);
 }
 
 #[test]
 fn untried_brokers_come_first_and_then_those_that_are_ready_first() {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     let pick = |tried: &TriedBrokers| {
         tried
             .pick(&route, 1, &HEALTHY)
@@ -64,7 +67,9 @@ fn untried_brokers_come_first_and_then_those_that_are_ready_first() {
 
 #[test]
 fn failed_dials_of_one_send_pause_longer_each_time() {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     let requested = MessageQueue::new("t", "a", 0);
     for pause in [100, 200, 400] {
         tried.record(&route.brokers()[0].address(), RetryAfter::FailedDial, now, &backoff());
@@ -75,7 +80,9 @@ fn failed_dials_of_one_send_pause_longer_each_time() {
 
 #[test]
 fn a_requested_queue_is_used_while_it_exists_and_its_broker_is_usable() {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     for (broker, id, expected) in [("b", 1, "b1"), ("b", 2, "none"), ("x", 0, "none")] {
         assert_eq!(name(tried.pick_requested(&route, &MessageQueue::new("t", broker, id))), expected);
     }
@@ -85,7 +92,9 @@ fn a_requested_queue_is_used_while_it_exists_and_its_broker_is_usable() {
 
 #[test]
 fn a_broker_that_is_not_usable_any_more_is_no_alternative() {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     let alternative = |tried: &TriedBrokers| tried.pick(&route, 0, &HEALTHY).unwrap().alternative;
     tried.record(&route.brokers()[1].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(alternative(&tried), Alternative::Available);
@@ -96,7 +105,9 @@ fn a_broker_that_is_not_usable_any_more_is_no_alternative() {
 /// The order in which a send with `turn` tries the brokers a, b and c, each once, with the alternative at each
 /// attempt.
 fn order(turn: u64, health: [Health; 3]) -> Vec<(String, Alternative)> {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     let health = RouteHealth::from_iter(health);
     iter::from_fn(|| {
         let pick = tried.pick(&route, turn, &health)?;
@@ -134,7 +145,9 @@ fn the_turns_of_an_unreachable_broker_are_distributed_over_all_others() {
 
 #[test]
 fn an_overloaded_broker_is_retried_before_an_unreachable_one() {
-    let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
+    let route = route();
+    let mut tried = TriedBrokers::default();
+    let now = Instant::now();
     let health = RouteHealth::from_iter([Health::Unreachable, Health::Degraded, Health::Unreachable]);
     for _ in 0..2 {
         let pick = tried.pick(&route, 0, &health).unwrap();

@@ -98,7 +98,8 @@ impl<'a> Model<'a> {
                 let at = at.index(self.held.len());
                 let held = &mut self.held[at];
                 let bytes = bytes.min(held.cost.bytes);
-                let (permit, leaf) = (held.permit.split_bytes(bytes), held.leaf);
+                let permit = held.permit.split_bytes(bytes);
+                let leaf = held.leaf;
                 held.cost.bytes -= bytes;
                 self.held.push(Held { permit, leaf, cost: Cost { requests: 0, bytes } });
             }
@@ -179,7 +180,8 @@ impl<'a> Model<'a> {
             self.poll(at);
         }
         for first in self.first_waiters() {
-            let (leaf, cost) = (first.leaf, request_cost(first.bytes));
+            let leaf = first.leaf;
+            let cost = request_cost(first.bytes);
             assert!(self.is_blocked(leaf, cost), "{leaf:?} waits although there is capacity");
         }
     }

@@ -99,7 +99,8 @@ fn a_new_request_does_not_overtake_a_waiter_and_its_refusal_includes_the_waiter(
 fn dropping_a_woken_waiter_wakes_the_next_one() {
     let client = Limit { requests: 1, bytes: 100 };
     let tree = BudgetTree::new(Limits { client, ..two_peer_limits(9, 100) });
-    let (peer, other) = (tree.peer(), tree.peer());
+    let peer = tree.peer();
+    let other = tree.peer();
     let held = try_acquire_data(&peer, 1);
     let [mut first, mut second] = [(); 2].map(|()| TestWaiter::new(&peer, Class::Data, 1));
     let mut third = TestWaiter::new(&other, Class::Data, 1);
@@ -117,7 +118,8 @@ fn dropping_a_woken_waiter_wakes_the_next_one() {
 fn capacity_reserved_for_a_woken_waiter_is_not_given_to_other_requests() {
     let client = Limit { requests: 9, bytes: 100 };
     let tree = BudgetTree::new(Limits { client, ..two_peer_limits(9, 50) });
-    let (peer, other) = (tree.peer(), tree.peer());
+    let peer = tree.peer();
+    let other = tree.peer();
     let retained = tree.retain(100, Instant::now).expect("the budget is empty");
     let mut first = TestWaiter::new(&peer, Class::Data, 50);
     let mut second = TestWaiter::new(&other, Class::Data, 50);
@@ -156,7 +158,8 @@ fn a_small_request_does_not_overtake_a_large_one_whose_turn_it_is() {
 fn a_dropped_peer_leaves_the_rotation() {
     let client = Limit { requests: 9, bytes: 100 };
     let tree = BudgetTree::new(Limits { client, ..two_peer_limits(9, 50) });
-    let (dropped, rest) = (tree.peer(), [tree.peer(), tree.peer()]);
+    let dropped = tree.peer();
+    let rest = [tree.peer(), tree.peer()];
     let retained = tree.retain(100, Instant::now).expect("the budget is empty");
     let [mut first, mut second] = [&rest[0], &rest[1]].map(|peer| TestWaiter::new(peer, Class::Data, 50));
     let mut cancelled = TestWaiter::new(&dropped, Class::Data, 50);

@@ -99,7 +99,8 @@ fn register_checks_the_deadline_then_the_phase_then_the_opaque() {
 #[test]
 fn a_response_completes_only_the_request_with_its_opaque() {
     let test = TestTable::new();
-    let (first, second) = (test.written(), test.written());
+    let first = test.written();
+    let second = test.written();
     assert_eq!(test.answer(second.opaque.0, 20), None);
     assert_eq!(test.counts(), [1, 0, 1, 0]);
     assert_eq!(test.answer(second.opaque.0, 21), Some(Unmatched::Unsolicited { ever_used: true }));
@@ -196,7 +197,8 @@ fn each_silence_check_is_taken_once_and_the_next_one_is_reported() {
 #[test]
 fn an_answered_tombstone_has_no_silence_check() {
     let test = TestTable::new();
-    let (first, _second) = (test.abandoned(20, 1_000), test.abandoned(20, 2_000));
+    let first = test.abandoned(20, 1_000);
+    let _second = test.abandoned(20, 2_000);
     test.answer(first.opaque.0, 500);
     assert_eq!(test.table.take_silence_check(test.at(1_000)), None);
     assert_eq!(test.table.next_silence_check(), Some(test.at(2_000)));
@@ -321,7 +323,8 @@ fn a_draining_table_notifies_the_keeper_when_its_last_pending_request_ends() {
     for end in last {
         let test = TestTable::new();
         let _tombstone = test.abandoned(12, 9_000);
-        let (first, second) = (test.written(), test.written());
+        let first = test.written();
+        let second = test.written();
         assert!(test.table.retire(RetireReason::Silence, test.at(15)));
         assert_eq!(end(&test, &first), Change::Minor);
         assert_eq!(end(&test, &second), Change::NotifyKeeper);
@@ -345,7 +348,8 @@ fn a_table_retires_once_and_a_close_replaces_the_reason() {
 #[test]
 fn drain_returns_every_record_and_counts_pending_ones_as_failed() {
     let test = TestTable::new();
-    let (_queued, _written) = (test.queued(), test.written());
+    let _queued = test.queued();
+    let _written = test.written();
     let _buried = test.abandoned(20, 1_000);
     test.table.close();
     let mut opaques: Vec<_> = test.table.drain().iter().map(|record| record.opaque.0).collect();

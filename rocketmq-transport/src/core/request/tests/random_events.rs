@@ -41,7 +41,9 @@ proptest! {
     ) {
         let fixture = Fixture::new();
         let record = fixture.record(1, Terms { kind, ..fixture.terms(10_000) });
-        let (mut frame, mut started, mut outcomes) = (None, false, 0);
+        let mut frame = None;
+        let mut started = false;
+        let mut outcomes = 0;
         for (ms, event) in (1..).zip(events) {
             let now = fixture.at(ms);
             match event {

@@ -18,7 +18,8 @@ fn the_silence_check_is_due_after_the_deadline_and_after_suspension_plus_silence
 #[test]
 fn the_start_limit_is_the_earlier_of_start_by_instant_and_deadline() {
     let fixture = Fixture::new();
-    let (early, late) = (Some(fixture.at(500)), Some(fixture.at(2_000)));
+    let early = Some(fixture.at(500));
+    let late = Some(fixture.at(2_000));
     let terms = fixture.terms(1_000);
     assert_eq!(Terms { start_by: early, ..terms }.start_limit(), early);
     assert_eq!(Terms { start_by: late, ..terms }.start_limit(), Some(fixture.at(1_000)));

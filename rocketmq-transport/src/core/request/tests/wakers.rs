@@ -35,7 +35,8 @@ fn every_end_of_a_request_wakes_its_latest_waker_once() {
     for (number, (make, end)) in cases.into_iter().enumerate() {
         let fixture = Fixture::new();
         let record = make(&fixture);
-        let (replaced, latest) = (WakeCounter::new(), WakeCounter::new());
+        let replaced = WakeCounter::new();
+        let latest = WakeCounter::new();
         assert!(record.poll_outcome(&Context::from_waker(&replaced.waker())).is_pending());
         assert!(record.poll_outcome(&Context::from_waker(&latest.waker())).is_pending());
         end(&record, &fixture);

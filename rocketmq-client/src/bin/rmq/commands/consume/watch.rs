@@ -33,7 +33,8 @@ impl StatusWatch {
         let mut failing = BTreeMap::<String, Option<Instant>>::new();
         loop {
             sleep(INTERVAL).await;
-            let (status, now) = ((self.status)(), Instant::now());
+            let status = (self.status)();
+            let now = Instant::now();
             if let Some(error) = &status.route_error
                 && !status.has_route
                 && route_timeout.is_some_and(|limit| began + limit <= now)
@@ -68,7 +69,8 @@ impl StatusWatch {
         let expired = Instant::now();
         loop {
             self.check()?;
-            let (status, max_age) = ((self.status)(), expired.elapsed() + limit.min(MAX_AGE));
+            let status = (self.status)();
+            let max_age = expired.elapsed() + limit.min(MAX_AGE);
             let silent =
                 status.brokers.iter().find(|broker| broker.since_response.is_none_or(|age| age > max_age));
             if status.has_route && silent.is_none() {

@@ -36,7 +36,9 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
         wait,
         change: ChangeGroupArgs { brokers, confirm, group },
     } = args;
-    let (admin, output, group) = (admin(&group.admin.client)?, group.admin.output, group.name);
+    let admin = admin(&group.admin.client)?;
+    let output = group.admin.output;
+    let group = group.name;
     let brokers = brokers.selection();
     let to = match (to, queue.zip(offset)) {
         (Some(OffsetPoint::Earliest), _) => ResetPoint::Earliest,
@@ -135,7 +137,8 @@ fn member_row(broker: &str, MemberReset { id, status, queues, .. }: &MemberReset
 }
 
 fn json_line(outcome: &BrokerOutcome<CheckedReset>) -> Vec<u8> {
-    let (mut change, reset) = (json!(Change::new(outcome)), outcome.result.as_ref().ok());
+    let mut change = json!(Change::new(outcome));
+    let reset = outcome.result.as_ref().ok();
     if is_behind(outcome) {
         change["outcome"] = "not_followed".into();
     }
@@ -163,7 +166,8 @@ fn require_followed(outcomes: &[BrokerOutcome<CheckedReset>], wait: Duration) ->
     let behind: BTreeSet<_> =
         successes(outcomes).flat_map(|(_, reset)| reset.not_followed()).map(|member| &member.id).collect();
     let behind = (!behind.is_empty()).then(|| {
-        let (wait, ids) = (format_duration(wait), list_cell(behind));
+        let wait = format_duration(wait);
+        let ids = list_cell(behind);
         format!("not followed within {wait} by {ids}; stop these members, reset again, and start them")
     });
     let failures = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());

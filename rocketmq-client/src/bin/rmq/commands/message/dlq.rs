@@ -93,7 +93,8 @@ async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, Comma
     let mut failures = failures(&outcomes);
     failures.extend(filter.ids.iter().map(|id| format!("{} was not found", Excerpt::name(id))));
     let truncations = successes(&outcomes).filter(|(_, found)| found.is_truncated).map(|(broker, found)| {
-        let (broker, count) = (Excerpt::name(broker), found.messages.len());
+        let broker = Excerpt::name(broker);
+        let count = found.messages.len();
         format!(
             "{broker} has more than {count} dead letters: raise --limit (bodies are capped at 64 MiB in \
              total), or select with --from and --until"
@@ -137,7 +138,8 @@ async fn resend(
         ResendModeArg::Group => ResendMode::Group,
         ResendModeArg::Pop => ResendMode::Pop,
     };
-    let (bar, printed) = (progress::bar(Some(letters.len() as u64), log), Mutex::new(Ok(())));
+    let bar = progress::bar(Some(letters.len() as u64), log);
+    let printed = Mutex::new(Ok(()));
     // Print each result immediately, so that an interrupted run still shows what was resent.
     let report = |letter: &ReceivedMessage, result: &Result<(), AdminError>| {
         let line = LetterReport::ended(letter, result).line(args.letters.format.output);
@@ -222,7 +224,9 @@ struct LetterReport<'a> {
 
 impl<'a> LetterReport<'a> {
     fn new(letter: &'a ReceivedMessage, outcome: &'static str, error: Option<&'a AdminError>) -> Self {
-        let (msg_id, topic, broker) = (letter.message_id(), letter.topic(), letter.queue().broker());
+        let msg_id = letter.message_id();
+        let topic = letter.topic();
+        let broker = letter.queue().broker();
         Self { msg_id, topic, broker, outcome, failure: error.map(Failure::from), error }
     }
 

@@ -73,7 +73,8 @@ impl Worker {
     async fn send(&self, seq: u64, message: Message, queue: Option<MessageQueue>) {
         let mut options = self.options.clone();
         options.queue = queue.or(options.queue);
-        let (bytes, report) = (message.body().len(), &self.report);
+        let bytes = message.body().len();
+        let report = &self.report;
         // Acquired before the send starts, so that the wait does not count against its timeout.
         let _room = self.room.acquire_many(bytes.min(MAX_IN_FLIGHT_BYTES) as u32).await;
         if let Some(end) = self.transaction {

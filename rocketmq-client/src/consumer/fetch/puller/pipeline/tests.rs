@@ -75,7 +75,8 @@ impl Broker {
 impl Connector for Broker {
     fn connect<'a>(&'a self, _: &'a Peer, _: DialOptions) -> Connecting<'a> {
         let (near, far) = tokio::io::duplex(64 << 10);
-        let (far, remote) = (Stream::new(far, WriteReport::Exact), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let far = Stream::new(far, WriteReport::Exact);
+        let remote = SocketAddr::from(([127, 0, 0, 1], 1));
         tokio::spawn(serve(far, remote, Arc::new(self.clone()), ServerConfig::default()));
         Box::pin(async { Ok(Stream::new(near, WriteReport::Exact)) })
     }
@@ -125,7 +126,8 @@ async fn returned(broker: &Broker, offsets: &[i64]) -> Vec<(i64, i64)> {
     let queue = queue_at(broker);
     let epoch = queue.read(|state| state.cursor.epoch()).expect("an assigned queue");
     queue.update(|state| state.cursor.begin_at(epoch, offsets[0]));
-    let (peer, options) = ("a:1".parse().expect("an address"), options_with(Duration::ZERO));
+    let peer = "a:1".parse().expect("an address");
+    let options = options_with(Duration::ZERO);
     let target = PullTarget { queue: &queue, epoch, id: BrokerData::MASTER, peer, is_proxy: false, options };
     let size = Size { messages: STRIDE.messages, bytes: STRIDE.bytes };
     let credit = || queue.fetcher.window.reserve_ahead(size, usize::MAX).expect("room for three pulls");

@@ -134,7 +134,8 @@ impl Comparison {
     /// Applies the effect of a cancellation to the table, as a connection does.
     fn end(&mut self, end: Cancellation, at: &prop::sample::Index, ms: u64) {
         let Some((record, expected)) = self.pick(at) else { return };
-        let (record, expected) = (Arc::clone(record), *expected);
+        let record = Arc::clone(record);
+        let expected = *expected;
         let now = self.test.at(ms);
         let next = match record.cancel(end, now) {
             Effect::Withdrawn => {

@@ -145,7 +145,8 @@ impl ReportBuffer {
 impl ReportContents {
     /// Adds a remark for each of the first failures. The summary counts the others.
     fn add_failure_remark(&mut self, seq: u64, message: &str) {
-        let (failures, remarks) = (self.stats.failed, &mut self.buffered.remarks);
+        let failures = self.stats.failed;
+        let remarks = &mut self.buffered.remarks;
         if failures <= MAX_REMARKS {
             remarks.push(format!("message {seq} failed: {message}"));
         }
