@@ -108,7 +108,7 @@ impl ProducerBuilder {
         }
     }
 
-    /// Adds topics whose routes [`Producer::start`](crate::Producer::start) looks up.
+    /// Adds topics whose routes [`Producer::start`](crate::Producer::start) looks up. For a name in a `&String`, pass `name.as_str()`.
     pub fn topics<T: Into<Arc<str>>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.topics.extend(topics.into_iter().map(Into::into));
         self

@@ -55,7 +55,7 @@ enum Candidates {
 
 impl UnknownMessage {
     /// A message that was sent to `topic` with `message_id`, as returned by [`SendError::message_id`]. Any broker of
-    /// the topic may have it.
+    /// the topic may have it. For a name in a `&String`, pass `name.as_str()`.
     pub fn new(topic: impl Into<Arc<str>>, message_id: impl Into<Arc<str>>) -> Self {
         Self { topic: topic.into(), message_id: message_id.into(), candidates: Candidates::Route }
     }

@@ -76,7 +76,7 @@ impl GroupConsumerBuilder {
         Self { client, common, fetch: FetchSettings::new(CLUSTERING), settings, subscriptions: Vec::new() }
     }
 
-    /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that do not match `filter` count as processed.
+    /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that do not match `filter` count as processed. For a name in a `&String`, pass `name.as_str()`.
     pub fn subscribe(mut self, topic: impl Into<Arc<str>>, filter: MessageFilter) -> Self {
         self.subscriptions.push((topic.into(), filter));
         self
