@@ -1,4 +1,5 @@
-//! Two members of a group share the queues of two topics. When one leaves, the other continues where it stopped.
+//! Two members of a group share the queues of two topics. When one leaves, the other continues where it
+//! stopped.
 
 use std::{error::Error, num::NonZeroUsize, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Internals that the library shares with `rmq`, which is compiled as a separate crate. Not part of the stable API.
+//! Internals that the library shares with `rmq`, which is compiled as a separate crate. Not part of the
+//! stable API.
 
 pub mod json;
 pub mod table;

@@ -186,7 +186,8 @@ impl ClientBuilder {
     /// shown in the consoles of hosted services. The prefix does not change the protocol.
     /// [`build`](Self::build) rejects other schemes.
     ///
-    /// If the first host has the form `MQ_INST_x_y.example.com`, then `MQ_INST_x_y` is the default [`namespace`](Self::namespace), as in Java.
+    /// If the first host has the form `MQ_INST_x_y.example.com`, then `MQ_INST_x_y` is the default
+    /// [`namespace`](Self::namespace), as in Java.
     pub fn namesrv(mut self, list: &str) -> Self {
         self.0.parse_name_servers(list);
         self
@@ -341,8 +342,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the connector, which opens connections. Default [`TcpConnector`](rocketmq_transport::TcpConnector), which
-    /// also accepts a custom resolver.
+    /// Sets the connector, which opens connections. Default
+    /// [`TcpConnector`](rocketmq_transport::TcpConnector), which also accepts a custom resolver.
     pub fn connector(mut self, connector: Arc<dyn Connector>) -> Self {
         self.0.connector = Some(connector);
         self

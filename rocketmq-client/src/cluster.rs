@@ -1,6 +1,7 @@
 //! Topic routes, and the errors of route lookups.
 //!
-//! A topic's route lists its brokers and queues. The client fetches routes from the name servers and caches them. An operation that finds no usable route fails with a [`RouteError`] as its cause.
+//! A topic's route lists its brokers and queues. The client fetches routes from the name servers and caches
+//! them. An operation that finds no usable route fails with a [`RouteError`] as its cause.
 
 pub(crate) mod address_check;
 pub(crate) mod broker_windows;

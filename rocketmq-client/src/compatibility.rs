@@ -21,7 +21,8 @@ impl fmt::Display for Release {
 pub(crate) struct ServerVersion(pub(crate) i32);
 
 impl ServerVersion {
-    /// `MQVersion` has ten patches for each of ten minor versions, each after its snapshot. A snapshot counts as its release.
+    /// `MQVersion` has ten patches for each of ten minor versions, each after its snapshot. A snapshot counts
+    /// as its release.
     pub(crate) const fn release(self) -> Option<Release> {
         match self.0 {
             ..=0 => None,

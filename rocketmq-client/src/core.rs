@@ -155,7 +155,8 @@ impl ClientCore {
         })
     }
 
-    /// Answers the transaction checks for a producer, from its own decisions or with `check`, until the returned reference is dropped.
+    /// Answers the transaction checks for a producer, from its own decisions or with `check`, until the
+    /// returned reference is dropped.
     pub(crate) fn add_transaction_checker(
         &self,
         member: &ClientMember,
@@ -191,8 +192,8 @@ impl ClientCore {
         self.tasks.ensure_running(&self.route_refresh, || self.routes.clone().keep_fresh());
     }
 
-    /// Shuts the client down with all its producers: accepts no more operations, waits up to `bound` for those in
-    /// progress, unregisters all groups and closes the connections.
+    /// Shuts the client down with all its producers: accepts no more operations, waits up to `bound` for
+    /// those in progress, unregisters all groups and closes the connections.
     pub(crate) fn shut_down(&self, bound: Duration) -> BoxFuture<'_, ShutdownReport> {
         boxed(async move {
             let deadline = RequestDeadline::after(bound);

@@ -1,6 +1,7 @@
 //! Messages, their ids, and the queues that store them.
 //!
-//! Producers send a [`Message`]. Consumers return a [`ReceivedMessage`], which also says where and when it was stored.
+//! Producers send a [`Message`]. Consumers return a [`ReceivedMessage`], which also says where and when it
+//! was stored.
 
 mod calendar;
 pub(crate) mod compression;

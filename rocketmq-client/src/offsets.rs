@@ -227,7 +227,8 @@ impl Offsets {
         self.run(OffsetOperation::EndBefore { time, group: group.into() }, queues, position).await
     }
 
-    /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed none, or does not exist.
+    /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed
+    /// none, or does not exist.
     ///
     /// Brokers before 5.0 may report 0 when nothing is committed, so the client verifies a 0 with up to two
     /// more requests. If the broker refuses or ignores them, or the queue is not writable, the result is 0

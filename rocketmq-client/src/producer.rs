@@ -1,6 +1,9 @@
 //! Sending messages.
 //!
-//! A [`Producer`] sends each message under one timeout, which covers the route lookup, all attempts and the backoff between them. A send returns a [`SendReceipt`] or a [`SendError`]. The error reports the [stage](SendError::stage) that the send reached, the [time spent in each stage](SendError::stage_clock), and [whether a broker may have stored the message](SendError::certainty).
+//! A [`Producer`] sends each message under one timeout, which covers the route lookup, all attempts and the
+//! backoff between them. A send returns a [`SendReceipt`] or a [`SendError`]. The error reports the
+//! [stage](SendError::stage) that the send reached, the [time spent in each stage](SendError::stage_clock),
+//! and [whether a broker may have stored the message](SendError::certainty).
 //!
 //! ```no_run
 //! use rocketmq_client::{Message, Producer, transport::Certainty};
@@ -132,22 +135,29 @@ impl ProducerBuilder {
 }
 
 impl Producer {
-    /// Returns a builder for a producer in `group` that has its own client. To share a client, use [`Client::producer`](crate::Client::producer).
+    /// Returns a builder for a producer in `group` that has its own client. To share a client, use
+    /// [`Client::producer`](crate::Client::producer).
     ///
-    /// Producers that do the same work share a group. A group name consists of 1 to 120 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
+    /// Producers that do the same work share a group. A group name consists of 1 to 120 characters: ASCII
+    /// letters, digits, `%`, `|`, `_` and `-`.
     pub fn builder(group: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::new(group.into())
     }
 
-    /// Looks up the routes of the configured topics, within the producer's `timeout`, and starts the heartbeats.
+    /// Looks up the routes of the configured topics, within the producer's `timeout`, and starts the
+    /// heartbeats.
     ///
-    /// The first send to a topic does the same. Call this method to detect errors early, or if the producer has a [transaction checker](ProducerBuilder::transaction_checker), which brokers cannot reach before the first heartbeat. Calling it again looks up the routes that are still missing.
+    /// The first send to a topic does the same. Call this method to detect errors early, or if the producer
+    /// has a [transaction checker](ProducerBuilder::transaction_checker), which brokers cannot reach before
+    /// the first heartbeat. Calling it again looks up the routes that are still missing.
     ///
-    /// Name servers do not check credentials, so this method does not detect wrong ones. If a broker rejects the credentials, the first heartbeat logs a warning, and sends to that broker fail immediately.
+    /// Name servers do not check credentials, so this method does not detect wrong ones. If a broker rejects
+    /// the credentials, the first heartbeat logs a warning, and sends to that broker fail immediately.
     ///
     /// # Errors
     ///
-    /// Fails for the first topic whose route is not found. Returns [`StartError::Closed`] if a [`shutdown`](Self::shutdown) begins before or during the call.
+    /// Fails for the first topic whose route is not found. Returns [`StartError::Closed`] if a
+    /// [`shutdown`](Self::shutdown) begins before or during the call.
     ///
     /// # Cancel safety
     ///
@@ -174,16 +184,18 @@ impl Producer {
 
     /// Sends `message` and waits until a broker has stored it.
     ///
-    /// Concurrent sends may be stored in any order, even within one queue. To preserve the order, await each receipt before the next send, or use [`submit`](Self::submit).
+    /// Concurrent sends may be stored in any order, even within one queue. To preserve the order, await each
+    /// receipt before the next send, or use [`submit`](Self::submit).
     ///
     /// # Errors
     ///
-    /// [`SendError`] says why the send failed, where its time was spent, and whether a broker may have stored the
-    /// message. An invalid message is rejected before anything is sent.
+    /// [`SendError`] says why the send failed, where its time was spent, and whether a broker may have stored
+    /// the message. An invalid message is rejected before anything is sent.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future withdraws a request that is still queued. If its first byte was already written, the rest is written too, so the broker may store the message. No further attempt is made.
+    /// Dropping the future withdraws a request that is still queued. If its first byte was already written,
+    /// the rest is written too, so the broker may store the message. No further attempt is made.
     #[inline]
     pub fn send(&self, message: Message) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
         send::single::send(&self.0, message, SendOptions::default())
@@ -209,9 +221,11 @@ impl Producer {
 
     /// Sends `message` without requesting a response.
     ///
-    /// Success only means that the socket accepted the last byte; the broker may never read the message. The send is not retried once the broker may have received it.
+    /// Success only means that the socket accepted the last byte; the broker may never read the message. The
+    /// send is not retried once the broker may have received it.
     ///
-    /// Behind Apache's proxy, a message with a sharding key does wait for its response, because the proxy may refuse the key.
+    /// Behind Apache's proxy, a message with a sharding key does wait for its response, because the proxy may
+    /// refuse the key.
     ///
     /// # Errors
     ///
@@ -227,9 +241,13 @@ impl Producer {
         send::single::send_oneway(&self.0, message)
     }
 
-    /// Sends messages of one topic in a single request, and waits until a broker has stored them. The broker stores either all of them, in one queue, or none.
+    /// Sends messages of one topic in a single request, and waits until a broker has stored them. The broker
+    /// stores either all of them, in one queue, or none.
     ///
-    /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use [`send_batches`](Self::send_batches) for more. No message may have a delay, and all must have the same sharding key or none. Brokers ignore the priority and lite topic properties in a batch, so the producer logs a warning if they are set.
+    /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use
+    /// [`send_batches`](Self::send_batches) for more. No message may have a delay, and all must have the same
+    /// sharding key or none. Brokers ignore the priority and lite topic properties in a batch, so the
+    /// producer logs a warning if they are set.
     ///
     /// # Errors
     ///
@@ -259,13 +277,18 @@ impl Producer {
         batch::split::send_batch(&self.0, messages, options).await
     }
 
-    /// Begins a transaction by storing `message` as a half message, which is invisible to consumers. [`Transaction::commit`] delivers it, and [`Transaction::rollback`] discards it.
+    /// Begins a transaction by storing `message` as a half message, which is invisible to consumers.
+    /// [`Transaction::commit`] delivers it, and [`Transaction::rollback`] discards it.
     ///
-    /// If a transaction stays undecided for any reason (for 6 s by default), the broker asks a producer of the group for the decision. [`ProducerBuilder::transaction_checker`] sets the function that handles these checks.
+    /// If a transaction stays undecided for any reason (for 6 s by default), the broker asks a producer of
+    /// the group for the decision. [`ProducerBuilder::transaction_checker`] sets the function that handles
+    /// these checks.
     ///
     /// # Errors
     ///
-    /// Same as [`send`](Self::send). A message with a delay is rejected. If the outcome is unknown, the broker may have stored the half message, and will then send a transaction check. [`resolve_unknown`](Self::resolve_unknown) does not find half messages.
+    /// Same as [`send`](Self::send). A message with a delay is rejected. If the outcome is unknown, the
+    /// broker may have stored the half message, and will then send a transaction check.
+    /// [`resolve_unknown`](Self::resolve_unknown) does not find half messages.
     ///
     /// # Cancel safety
     ///
@@ -299,15 +322,22 @@ impl Producer {
 
     /// Asks the brokers whether they stored a message whose send failed with [`Certainty::Unknown`].
     ///
-    /// Given a [`SendError`], this queries the brokers of the attempts with an unknown outcome. Given a topic and a message id ([`UnknownMessage::new`]), it queries every master in the topic's route. The queries look for the message's unique key, run concurrently, and stop as soon as one finds a copy. `budget` limits the whole call, including the route lookup; [`Duration::MAX`] means no limit.
+    /// Given a [`SendError`], this queries the brokers of the attempts with an unknown outcome. Given a topic
+    /// and a message id ([`UnknownMessage::new`]), it queries every master in the topic's route. The queries
+    /// look for the message's unique key, run concurrently, and stop as soon as one finds a copy. `budget`
+    /// limits the whole call, including the route lookup; [`Duration::MAX`] means no limit.
     ///
-    /// A broker indexes a message only after storing it, so a query that finds nothing is retried for up to a second, within the budget. If a broker is unreachable, is busy or loses its connection, the query is retried until the budget runs out. That is safe because queries have no side effects.
+    /// A broker indexes a message only after storing it, so a query that finds nothing is retried for up to a
+    /// second, within the budget. If a broker is unreachable, is busy or loses its connection, the query is
+    /// retried until the budget runs out. That is safe because queries have no side effects.
     ///
     /// [`SendError::late_outcome`] waits for late responses instead and sends no request.
     ///
     /// # Errors
     ///
-    /// Returns [`ResolveErrorKind::Unanswered`], with a reason for each broker, if no copy was found and some queries failed. Returns [`ResolveErrorKind::NotUnknown`] without querying any broker if the send's outcome is already known.
+    /// Returns [`ResolveErrorKind::Unanswered`], with a reason for each broker, if no copy was found and some
+    /// queries failed. Returns [`ResolveErrorKind::NotUnknown`] without querying any broker if the send's
+    /// outcome is already known.
     ///
     /// # Cancel safety
     ///
@@ -340,15 +370,22 @@ impl Producer {
         resolve::resolve(&self.0, message.into(), RequestDeadline::after(budget)).await
     }
 
-    /// Shuts the producer down gracefully: stops accepting sends, waits up to `bound` for those in progress, unregisters the group, and closes the connections. Any send that is still in progress then fails with its own error.
+    /// Shuts the producer down gracefully: stops accepting sends, waits up to `bound` for those in progress,
+    /// unregisters the group, and closes the connections. Any send that is still in progress then fails with
+    /// its own error.
     ///
-    /// Later sends fail immediately with [`SendErrorKind::Closed`]. A second call returns the first call's report. If the second call's bound expires first, it aborts the remaining work and reports that. A shutdown exceeds its bound by at most half a second.
+    /// Later sends fail immediately with [`SendErrorKind::Closed`]. A second call returns the first call's
+    /// report. If the second call's bound expires first, it aborts the remaining work and reports that. A
+    /// shutdown exceeds its bound by at most half a second.
     ///
-    /// A producer that shares a [`Client`](crate::Client) leaves the connections open, and leaves the group registered if another producer of the client uses it. A request that is still in flight when the bound expires runs until its response or its deadline, and is not retried.
+    /// A producer that shares a [`Client`](crate::Client) leaves the connections open, and leaves the group
+    /// registered if another producer of the client uses it. A request that is still in flight when the bound
+    /// expires runs until its response or its deadline, and is not retried.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the producer stays closed to new sends. Call the method again to complete the shutdown.
+    /// If the future is dropped, the producer stays closed to new sends. Call the method again to complete
+    /// the shutdown.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         let ProducerState { client, member, shutdown, .. } = &*self.0;
@@ -367,7 +404,9 @@ impl Producer {
         self.0.client.transport.usage()
     }
 
-    /// Lists up to `most` in-flight requests and tombstones of the producer's client. A tombstone tracks a request that timed out or was cancelled before its response arrived. Each entry is a separate snapshot.
+    /// Lists up to `most` in-flight requests and tombstones of the producer's client. A tombstone tracks a
+    /// request that timed out or was cancelled before its response arrived. Each entry is a separate
+    /// snapshot.
     #[must_use]
     pub fn in_flight(&self, most: usize) -> InFlight {
         self.0.client.transport.in_flight(most)

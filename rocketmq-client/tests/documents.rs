@@ -1,4 +1,5 @@
-//! The `rmq` commands, the versions and the bottlenecks in the project's documents. This file is not part of the package, since the documents are not.
+//! The `rmq` commands, the versions and the bottlenecks in the project's documents. This file is not part of
+//! the package, since the documents are not.
 
 #![cfg(feature = "cli")]
 
@@ -6,7 +7,8 @@ use std::{fs, path::Path, process::Command};
 
 use rocketmq_client::{Bottleneck, cli_bridge::broker_features};
 
-/// The arguments of each `rmq …` between backquotes or after `cargo run … --bin rmq --`, without a comment at the end.
+/// The arguments of each `rmq …` between backquotes or after `cargo run … --bin rmq --`, without a comment at
+/// the end.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
     let quoted = text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
     let quoted = quoted.filter_map(|text| text.strip_prefix("rmq "));

@@ -209,8 +209,9 @@ impl Channel {
         }
     }
 
-    /// Finishes the head with the next opaque of the connection and queues the frame. `None` if the request has to start over: the
-    /// connection was retired, or the signature made the head longer than what was admitted.
+    /// Finishes the head with the next opaque of the connection and queues the frame. `None` if the request
+    /// has to start over: the connection was retired, or the signature made the head longer than what was
+    /// admitted.
     #[inline]
     fn submit(
         &self,
@@ -244,7 +245,8 @@ impl Channel {
     }
 }
 
-/// Adds an upper bound of the signature's length to `bytes`. If the signature is longer, the request is admitted again.
+/// Adds an upper bound of the signature's length to `bytes`. If the signature is longer, the request is
+/// admitted again.
 fn add_signature(
     bytes: usize,
     signer: &dyn Signer,

@@ -91,15 +91,17 @@ pub struct TransportConfig {
     /// How long a connection with an overdue response may go without receiving any response before it counts
     /// as silent. Default 1 s.
     pub min_silence: Duration,
-    /// How long an abandoned request is remembered, so that its late response can be matched to it. Default 60 s.
+    /// How long an abandoned request is remembered, so that its late response can be matched to it. Default
+    /// 60 s.
     pub late_window: Duration,
     /// How many abandoned requests one connection remembers, each as a tombstone. Beyond that the oldest are
     /// forgotten, and their late responses count as unsolicited. Default 4,096.
     pub max_tombstones: usize,
-    /// How long a retired connection may take to finish its requests. It is closed after that, and the remaining requests fail. Default 120 s.
+    /// How long a retired connection may take to finish its requests. It is closed after that, and the
+    /// remaining requests fail. Default 120 s.
     pub max_drain: Duration,
-    /// How long a connection may be unused before it is replaced. Brokers close unused connections after 120 s. Default 100 s.
-    /// For [bulk connections](crate::Transport::bulk) it is at most 45 s.
+    /// How long a connection may be unused before it is replaced. Brokers close unused connections after
+    /// 120 s. Default 100 s. For [bulk connections](crate::Transport::bulk) it is at most 45 s.
     pub max_idle: Duration,
     /// How long a peer may go without connections and requests before all its state is released, including
     /// the reconnect backoff. Default 5 min.
@@ -110,8 +112,8 @@ pub struct TransportConfig {
     /// counter starts at 0 and grows with each request. Opaques that start well below 0 never catch up with
     /// it, so such a response cannot complete the wrong request.
     pub first_opaque: i32,
-    /// The number of requests after which a connection is replaced, since no opaque is used twice on it. Default and maximum 2^32, the number
-    /// of opaques.
+    /// The number of requests after which a connection is replaced, since no opaque is used twice on it.
+    /// Default and maximum 2^32, the number of opaques.
     pub opaques_per_connection: u64,
     /// The encoding of written headers. Received frames may use either. Default JSON.
     pub header_encoding: HeaderEncoding,
@@ -314,7 +316,8 @@ const MAX_FRAME_BYTES: usize = 16 << 20;
 /// A POP response contains up to 32 messages of up to 4 MiB each by default. The first bytes of TLS or HTTP,
 /// read as a length, still exceed this limit, so those protocols are still detected.
 const MAX_BULK_FRAME_BYTES: usize = 160 << 20;
-/// No heartbeat keeps a bulk connection in use, and load balancers forget an idle connection after as little as 50 s.
+/// No heartbeat keeps a bulk connection in use, and load balancers forget an idle connection after as little
+/// as 50 s.
 const MAX_BULK_IDLE: Duration = Duration::from_secs(45);
 /// The header's length has 24 bits.
 const MAX_HEADER_BYTES: usize = (1 << 24) - 1;

@@ -1,8 +1,9 @@
 //! The transport's state machines: request records, pending tables, the writer's queues (lanes), and the
 //! admission budget.
 //!
-//! Nothing here does I/O or reads a clock; the current time is an argument. With `--cfg rocketmq_loom` the locks and atomics of
-//! these modules are those of a model checker, and `models` explores how their threads interleave.
+//! Nothing here does I/O or reads a clock; the current time is an argument. With `--cfg rocketmq_loom` the
+//! locks and atomics of these modules are those of a model checker, and `models` explores how their threads
+//! interleave.
 
 pub(crate) mod budget;
 pub(crate) mod deadline;

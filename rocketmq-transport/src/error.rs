@@ -1,7 +1,8 @@
 //! Request errors.
 //!
-//! A [`TransportError`] says what happened ([`TransportErrorKind`]), where ([`Stage`]), where the time went ([`StageClock`]), and whether the peer
-//! may have acted ([`Certainty`]). If the response can still arrive, a [`LateAnswer`] waits for it.
+//! A [`TransportError`] says what happened ([`TransportErrorKind`]), where ([`Stage`]), where the time went
+//! ([`StageClock`]), and whether the peer may have acted ([`Certainty`]). If the response can still arrive, a
+//! [`LateAnswer`] waits for it.
 
 pub(crate) mod excerpt;
 pub(crate) mod late;

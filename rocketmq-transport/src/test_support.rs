@@ -7,7 +7,8 @@
 //! to accept an exact number of bytes, so that a request can be held in each [`Stage`](crate::Stage). Paused
 //! time is supported.
 //!
-//! The `expect` methods panic if something else happens, or if nothing happens for ten minutes of the test's clock.
+//! The `expect` methods panic if something else happens, or if nothing happens for ten minutes of the test's
+//! clock.
 //!
 //! # Examples
 //!

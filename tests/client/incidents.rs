@@ -1,4 +1,5 @@
-//! The incidents of the runbook. Each is planted with default settings, and the first finding of `rmq explain` has to name its party.
+//! The incidents of the runbook. Each is planted with default settings, and the first finding of
+//! `rmq explain` has to name its party.
 
 mod receiving;
 mod sending;

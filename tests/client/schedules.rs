@@ -1,4 +1,5 @@
-//! Consumer guarantees under seeded fault schedules. The other modules in this folder are built by `simulation.rs`.
+//! Consumer guarantees under seeded fault schedules. The other modules in this folder are built by
+//! `simulation.rs`.
 
 mod consumer_schedules;
 mod load_shapes;

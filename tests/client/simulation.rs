@@ -1,4 +1,5 @@
-//! The simulation. It is a separate test binary, so that `cargo test` need not build it and `tests/week` can optimise it.
+//! The simulation. It is a separate test binary, so that `cargo test` need not build it and `tests/week` can
+//! optimise it.
 
 mod schedules {
     pub(crate) mod delivery_schedules;

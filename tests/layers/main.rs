@@ -1,4 +1,5 @@
-//! The layer check: a file uses only files of lower layers, in the order that `docs/maintainers/architecture.md` gives.
+//! The layer check: a file uses only files of lower layers, in the order that
+//! `docs/maintainers/architecture.md` gives.
 
 mod imports;
 mod order;

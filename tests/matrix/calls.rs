@@ -1,4 +1,5 @@
-//! The rows that are tested with a call of the transport. The call is blocked in its stage, and then the fault is injected.
+//! The rows that are tested with a call of the transport. The call is blocked in its stage, and then the
+//! fault is injected.
 
 use std::{io, sync::Arc, time::Duration};
 

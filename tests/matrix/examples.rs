@@ -93,7 +93,8 @@ pub(crate) async fn line(row: &Row) -> String {
     let printed = LogText::default();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).without_time();
     let subscriber = subscriber.with_writer(printed.clone()).finish();
-    // With a second dispatcher, tracing asks the one of each thread whether a line is enabled, instead of the first one.
+    // With a second dispatcher, tracing asks the one of each thread whether a line is enabled, instead of the
+    // first one.
     let _second = LogSink::install();
     let guard = tracing::subscriber::set_default(subscriber);
     let ended = run(row, BrokerSetup::One).await.ended;

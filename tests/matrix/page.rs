@@ -1,4 +1,5 @@
-//! Generates `docs/errors.md` and `docs/maintainers/matrix.md` from the tables, and checks that they are complete.
+//! Generates `docs/errors.md` and `docs/maintainers/matrix.md` from the tables, and checks that they are
+//! complete.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -194,7 +195,8 @@ const fn at_the_end(tombstones: u64) -> &'static str {
     if tombstones == 0 { "zero" } else { TOMBSTONE }
 }
 
-/// The stages of codes that have cases outside of the matrix: waits for `max_in_flight`, and the table of responses.
+/// The stages of codes that have cases outside of the matrix: waits for `max_in_flight`, and the table of
+/// responses.
 const BEYOND_THE_MATRIX: [(&str, &str); 2] = [
     ("RMQ-C02", "Route (`NotSent`), Admission (`NotSent`)"),
     ("RMQ-C08", "Writing (`Refused` or `Unknown`), AwaitingResponse (`Refused` or `Unknown`)"),

@@ -117,8 +117,8 @@ pub(crate) fn reaches_a_send(row: &Row) -> bool {
     }
 }
 
-/// Whether a send with one broker and one attempt can end like this. It has no start-by time, and it waits for the end of a
-/// backoff.
+/// Whether a send with one broker and one attempt can end like this. It has no start-by time, and it waits
+/// for the end of a backoff.
 pub(crate) fn possible_with_one_broker(row: &Row) -> bool {
     row.fault != Fault::StartBy && (row.stage, row.fault) != (Stage::Connect, Fault::Lost)
 }

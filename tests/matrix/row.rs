@@ -100,8 +100,8 @@ pub(crate) enum NameServer {
 #[derive(Debug)]
 pub(crate) enum Expect {
     Fails(Failure),
-    /// The request was dropped, so there is no error and no log line. The peer has this number of complete frames, and the
-    /// request leaves as many tombstones.
+    /// The request was dropped, so there is no error and no log line. The peer has this number of complete
+    /// frames, and the request leaves as many tombstones.
     Abandoned {
         frames: u64,
     },

@@ -1,4 +1,5 @@
-//! The rows that are tested with a send of the producer: the producer, a scripted broker, a healthy one and a name server.
+//! The rows that are tested with a send of the producer: the producer, a scripted broker, a healthy one and a
+//! name server.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -255,8 +256,8 @@ impl BlockedSend {
         }
     }
 
-    /// Responds to the send of the row, although its frame may be incomplete. If the broker is going away, it responds the same on the next
-    /// connection.
+    /// Responds to the send of the row, although its frame may be incomplete. If the broker is going away, it
+    /// responds the same on the next connection.
     async fn respond(&mut self, code: i32, remark: &'static str) {
         let remark = (!remark.is_empty()).then_some(remark.into());
         let response = Response { code: Code(code), remark, header: Box::new(()), body: Bytes::new() };

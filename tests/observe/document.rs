@@ -23,8 +23,8 @@ fn quoted(cell: &str) -> BTreeSet<String> {
     cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// Checks that the metrics of `recorder` whose names begin with `prefix` are those of the table after `heading`, and that the table of labels
-/// has all their values.
+/// Checks that the metrics of `recorder` whose names begin with `prefix` are those of the table after
+/// `heading`, and that the table of labels has all their values.
 pub(crate) fn assert_documented(recorder: &Recorder, heading: &str, prefix: &str) {
     let rows = table(heading).into_iter().map(|row| Metric {
         name: row[0].trim_matches('`').to_owned(),

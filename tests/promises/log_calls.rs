@@ -1,6 +1,7 @@
 //! Finds the log calls in the sources of both libraries, since no single run logs every line.
 //!
-//! It walks tokens rather than a syntax tree, because calls also occur inside other macros, such as `select!`.
+//! It walks tokens rather than a syntax tree, because calls also occur inside other macros, such as
+//! `select!`.
 
 use std::{fs, path::Path};
 

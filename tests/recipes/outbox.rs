@@ -2,7 +2,8 @@ use std::{error::Error, io};
 use rocketmq_client::{Message, Producer, ProducerBuilder, ReceivedMessage, SendOptions, TransactionState};
 
 trait Database: Clone + Send + Sync + 'static {
-    /// In one database transaction: inserts the order, and (id, true) into the outbox. Fails if the id exists.
+    /// In one database transaction: inserts the order, and (id, true) into the outbox. Fails if the id
+    /// exists.
     fn store(&self, id: &str, order: &str) -> impl Future<Output = io::Result<()>> + Send;
     /// At the primary database: inserts (id, false) unless the id exists, commits, and reads `committed`.
     fn decide(&self, id: &str) -> impl Future<Output = io::Result<bool>> + Send;

@@ -32,7 +32,8 @@ pub(crate) struct Deployment {
     pub(crate) cluster: Cluster,
     pub(crate) ledger: Ledger,
     pub(crate) patience: Duration,
-    /// Whether an exited process logged a panic. A panic in a task does not stop the process, so only the log shows it.
+    /// Whether an exited process logged a panic. A panic in a task does not stop the process, so only the log
+    /// shows it.
     pub(crate) has_panicked: bool,
     /// The sends, transactions and requests that the services were told to complete.
     due: usize,
@@ -90,7 +91,8 @@ impl Deployment {
         self.set_groups_enabled(true)?;
         self.cluster.create_topic(requests::TOPIC, 2)?;
         (0..2).try_for_each(|broker| self.set_topics(broker, [QUEUES / 2; 2], READ_WRITE))?;
-        // A member keeps a task for each broker at which it has ever owned a queue. Starting it alone gives it queues at both, so its task count is stable.
+        // A member keeps a task for each broker at which it has ever owned a queue. Starting it alone gives
+        // it queues at both, so its task count is stable.
         self.launch(Application::LongLived)?;
         let has_both = |share: &&usize| **share > QUEUES + RETRY_QUEUES;
         self.wait("groups without queues", |it| Ok(2 - it.ledger.shares.values().filter(has_both).count()))?;
@@ -120,7 +122,8 @@ impl Deployment {
         self.record(&format!("fault {began} {} {fault}", now()))
     }
 
-    /// Kills all processes, moves their files into the run's records, and returns the folder that now holds them.
+    /// Kills all processes, moves their files into the run's records, and returns the folder that now holds
+    /// them.
     pub(crate) fn keep(mut self) -> Result<PathBuf> {
         self.processes.clear();
         let folder = self.records.folder.join("processes");
@@ -183,7 +186,8 @@ impl Deployment {
         Ok(())
     }
 
-    /// Creates or updates the topics of `broker`. `queues` holds the read and write queue counts; the keyed topic's count never changes.
+    /// Creates or updates the topics of `broker`. `queues` holds the read and write queue counts; the keyed
+    /// topic's count never changes.
     pub(crate) fn set_topics(&self, broker: usize, queues: [usize; 2], permission: &str) -> Result<()> {
         for (topic, queues) in [(0, queues), (1, queues), (2 + broker, [QUEUES; 2])] {
             let [read, write] = queues.map(|count| count.to_string());
@@ -253,7 +257,8 @@ impl Deployment {
         self.wait("unfinished messages", |it| Ok(it.ledger.unfinished()))
     }
 
-    /// Samples the long-lived service's resource use for five seconds, once it owns a third of each group's queues.
+    /// Samples the long-lived service's resource use for five seconds, once it owns a third of each group's
+    /// queues.
     pub(crate) fn measure(&mut self) -> Result<Resources> {
         let shares = [("mixed", 4 * QUEUES), ("keyed", 2 * QUEUES)]
             .map(|(group, queues)| (group, (queues + 2 * RETRY_QUEUES) / 3));
@@ -287,7 +292,8 @@ impl Deployment {
         })
     }
 
-    /// Reads the applications' output until `count` returns zero. Only a lack of progress is an error, so a slow machine just takes longer.
+    /// Reads the applications' output until `count` returns zero. Only a lack of progress is an error, so a
+    /// slow machine just takes longer.
     fn wait(&mut self, what: &str, count: impl Fn(&mut Self) -> Result<usize>) -> Result<()> {
         let (mut least, mut since) = (usize::MAX, Instant::now());
         loop {

@@ -1,4 +1,5 @@
-//! The faults, and their schedule. Each is repaired before the next begins, but clients may still be recovering from it.
+//! The faults, and their schedule. Each is repaired before the next begins, but clients may still be
+//! recovering from it.
 
 use std::{thread::sleep, time::Duration};
 
@@ -53,7 +54,8 @@ pub(crate) const TRAFFIC_TIME: Duration = Duration::from_secs(8);
 pub(crate) const PLANTED_LOSS: Step =
     Step { fault: Fault::SkipMessages, target: 1, after: Duration::ZERO, length: Duration::ZERO };
 
-/// The faults for the first tenth of the run, which grow the buffers to their peak size. Queues are added only here, because each queue adds tasks.
+/// The faults for the first tenth of the run, which grow the buffers to their peak size. Queues are added
+/// only here, because each queue adds tasks.
 pub(crate) fn warm_up(rng: &mut Rng) -> Vec<Step> {
     let faults =
         [Fault::AddQueues, Fault::Cut(Direction::Responses), Fault::FreezeBroker, Fault::DisableGroups];
@@ -178,7 +180,8 @@ impl Step {
         it.record_fault(began, &format!("frozen {}", application.name()))
     }
 
-    /// Cuts the stream twice at an arbitrary byte. The first time, connections close while sends can still retry; the second time, they close after the sends have timed out.
+    /// Cuts the stream twice at an arbitrary byte. The first time, connections close while sends can still
+    /// retry; the second time, they close after the sends have timed out.
     fn cut(self, it: &mut Deployment, direction: Direction) -> Result<()> {
         for silence in [self.length / 10, self.length] {
             let began = now();

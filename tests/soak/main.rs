@@ -1,6 +1,9 @@
-//! The soak test: every kind of producer and consumer against two brokers with synchronous flush, under seeded faults, an outage and a quiet period.
+//! The soak test: every kind of producer and consumer against two brokers with synchronous flush, under
+//! seeded faults, an outage and a quiet period.
 //!
-//! Four processes use the brokers: two instances of our [`service`], and one Java member in each of the groups `mixed` and `keyed`. They print what they do, and this process audits their output against the brokers' stores, which a Java program reads.
+//! Four processes use the brokers: two instances of our [`service`], and one Java member in each of the
+//! groups `mixed` and `keyed`. They print what they do, and this process audits their output against the
+//! brokers' stores, which a Java program reads.
 
 mod commands;
 mod deployment;
@@ -31,11 +34,13 @@ use self::{
     records::Records,
 };
 
-/// Sends and receives messages against real brokers under faults, and audits every message. Each run keeps its records in target/soak.
+/// Sends and receives messages against real brokers under faults, and audits every message. Each run keeps
+/// its records in target/soak.
 #[derive(Parser)]
 #[command(name = "tests/soak/run")]
 struct Options {
-    /// The number of confirmed messages to send, rounded up to hundreds. Each kind of fault occurs once per 500,000.
+    /// The number of confirmed messages to send, rounded up to hundreds. Each kind of fault occurs once per
+    /// 500,000.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     messages: u32,
     /// Seeds the order, targets and durations of the faults.
@@ -163,7 +168,8 @@ fn rest_and_resume(deployment: &mut Deployment, quiet: Duration, units: usize) -
     deployment.record("calm")?;
     deployment.note(format!("killing a service with {ORPHANS} open transactions"));
     deployment.orphan_transactions(ORPHANS)?;
-    // Only the long-lived service's idle checker is left. A send would re-register it, so nothing is sent until the checks are done.
+    // Only the long-lived service's idle checker is left. A send would re-register it, so nothing is sent
+    // until the checks are done.
     deployment.drain()?;
     deployment.send(units, faults::TRAFFIC_TIME)?;
     deployment.wait_for_receipts()?;
@@ -202,7 +208,8 @@ fn audit(deployment: &mut Deployment, resources: Option<[Resources; 2]>) -> Resu
 const ORPHANS: usize = 40;
 const MAX_UNITS_AFTER_QUIET: usize = 1_000;
 const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
-/// Each topic and its groups. The last two topics use keys and have only one broker each, because a key would otherwise move when a broker leaves the route.
+/// Each topic and its groups. The last two topics use keys and have only one broker each, because a key would
+/// otherwise move when a broker leaves the route.
 const TOPICS: [(&str, [&str; 2]); 4] = [
     ("mixed-orders", ["mixed", "pop"]),
     ("mixed-refunds", ["mixed", "pop"]),

@@ -97,7 +97,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Returns a message in the format that members expect, and its body length. Some handlers are slow, so that later messages finish first.
+    /// Returns a message in the format that members expect, and its body length. Some handlers are slow, so
+    /// that later messages finish first.
     fn message(&mut self, failures: u32) -> (Message, usize) {
         let millis = if self.rng.u32(..200) == 0 { 20 } else { 0 };
         let most = if self.rng.u32(..500) == 0 { 32 << 10 } else { 128 };

@@ -1,4 +1,5 @@
-//! How much the long-lived service may send. Only operations that succeed count, so a role that keeps failing stops the run.
+//! How much the long-lived service may send. Only operations that succeed count, so a role that keeps failing
+//! stops the run.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +21,8 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    /// Executes commands of the form `<units> <seconds>`. Each spreads that many [`UNIT`]s over that time, so that every fault hits live traffic.
+    /// Executes commands of the form `<units> <seconds>`. Each spreads that many [`UNIT`]s over that time, so
+    /// that every fault hits live traffic.
     pub(crate) async fn follow_commands(self) -> Result<()> {
         let mut commands = Commands::default();
         loop {

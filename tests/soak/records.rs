@@ -51,13 +51,15 @@ impl Records {
         self.folder.join(format!("{broker}.log"))
     }
 
-    /// Records the transaction checks that resulted in a commit. They are read from the brokers' logs, because a producer that remembers the outcome responds without calling its checker.
+    /// Records the transaction checks that resulted in a commit. They are read from the brokers' logs,
+    /// because a producer that remembers the outcome responds without calling its checker.
     pub(crate) fn add_answered_checks(&mut self, ledger: &mut Ledger) -> Result<()> {
         for broker in BROKERS {
             let log = fs::read(self.broker_log(broker))?;
             for line in String::from_utf8_lossy(&log).lines() {
                 let field = |name| line.split([' ', ',']).find_map(|word| word.strip_prefix(name));
-                // 8 means commit. The broker stores the half message again for each check, so the offset distinguishes checks.
+                // 8 means commit. The broker stores the half message again for each check, so the offset
+                // distinguishes checks.
                 if line.contains("commitOrRollback=8, fromTransactionCheck=true")
                     && let Some((id, offset)) = field("msgId=").zip(field("tranStateTableOffset="))
                 {

@@ -1,4 +1,5 @@
-//! An application that runs every kind of producer and consumer on one client. It prints what it does and retains nothing, so its memory use reflects only the client.
+//! An application that runs every kind of producer and consumer on one client. It prints what it does and
+//! retains nothing, so its memory use reflects only the client.
 
 use std::{alloc::System, fs, io, num::NonZeroUsize, path::Path, time::Duration};
 

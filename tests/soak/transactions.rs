@@ -1,4 +1,5 @@
-//! A service's transactions. Their decisions are stored as files in a folder, which models the database that all of the group's checkers share.
+//! A service's transactions. Their decisions are stored as files in a folder, which models the database that
+//! all of the group's checkers share.
 
 use std::{fs, future, mem, path::Path, sync::Arc, time::Duration};
 
@@ -37,7 +38,8 @@ impl Transactions {
         Ok(Self { producer: producer.build()?, database: database.into() })
     }
 
-    /// Registers the checker. It retries, because a name server that has just restarted does not know the topic yet.
+    /// Registers the checker. It retries, because a name server that has just restarted does not know the
+    /// topic yet.
     pub(crate) async fn start(&self) {
         while let Err(error) = self.producer.start().await {
             tracing::info!(%error, "the checker has not started");
@@ -69,7 +71,8 @@ impl Transactions {
         }
     }
 
-    /// Runs one transaction, and returns whether it began. If it did not, a rollback is recorded, because a broker may still have stored the half message.
+    /// Runs one transaction, and returns whether it began. If it did not, a rollback is recorded, because a
+    /// broker may still have stored the half message.
     async fn transact(&self, decision: TransactionState, handling: Handling) -> Result<bool> {
         let print = |id: &str, copies: usize, outcome: &str| {
             println!("sent {id} {TOPIC} {} {copies} - transaction {outcome}", BODY.len());

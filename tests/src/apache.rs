@@ -1,5 +1,5 @@
-//! Apache RocketMQ on loopback: fetched with Maven, started with an empty store, read with its Java consumer, and
-//! stopped after the test.
+//! Apache RocketMQ on loopback: fetched with Maven, started with an empty store, read with its Java consumer,
+//! and stopped after the test.
 //!
 //! The harness uses its own minimal client rather than the crates under test.
 

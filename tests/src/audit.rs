@@ -1,4 +1,5 @@
-//! The audit rules for runs against real brokers, and the [`Ledger`] that applies them to the soak test's output.
+//! The audit rules for runs against real brokers, and the [`Ledger`] that applies them to the soak test's
+//! output.
 
 mod bursts;
 mod calls;

@@ -1,5 +1,5 @@
-//! The documents of the project. Their examples are documentation tests of this package, which may include files
-//! outside its folder because it is not published.
+//! The documents of the project. Their examples are documentation tests of this package, which may include
+//! files outside its folder because it is not published.
 
 /// Defines an item for each document, whose examples are compiled, and the list of all documents.
 macro_rules! documents {
@@ -143,7 +143,8 @@ mod tests {
         headings.any(|heading| heading.to_lowercase().replace(is_dropped, "").replace(' ', "-") == anchor)
     }
 
-    /// What a translation leaves as it is, in this order: numbers, texts in backquotes, and the targets of links.
+    /// What a translation leaves as it is, in this order: numbers, texts in backquotes, and the targets of
+    /// links.
     fn untranslated(text: &str) -> Vec<&str> {
         let numbers = text.split(|it: char| !it.is_ascii_digit() && it != '.').map(|it| it.trim_matches('.'));
         let links = links(text).filter(|link| !link.starts_with("README"));
@@ -261,8 +262,8 @@ mod tests {
         }
     }
 
-    /// Checks that the package, its target and the features exist, and that the features that the target needs are
-    /// given.
+    /// Checks that the package, its target and the features exist, and that the features that the target
+    /// needs are given.
     fn check_cargo(metadata: &Value, words: &[&str], line: &str) {
         let value = |flag: &str| {
             let at = words.iter().position(|word| *word == flag)?;

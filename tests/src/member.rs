@@ -1,13 +1,15 @@
 //! A member of a consumer group that prints what it does, as `GroupMembers.java` and `member.go` do.
 //!
-//! All members subscribe to `<group>-orders` with `paid || sent` and to `<group>-refunds` with `open`. Concurrent ones make three attempts. A body
-//! begins with four numbers: a key, the milliseconds that the handler takes, how many attempts fail, and the delay level of the retry.
+//! All members subscribe to `<group>-orders` with `paid || sent` and to `<group>-refunds` with `open`.
+//! Concurrent ones make three attempts. A body begins with four numbers: a key, the milliseconds that the
+//! handler takes, how many attempts fail, and the delay level of the retry.
 //!
-//! Each printed line consists of the time in microseconds since the Unix epoch, the member's name, and one of:
+//! Each printed line consists of the time in microseconds since the Unix epoch, the member's name, and one
+//! of:
 //!
 //! - `owns <topic>/<queue>@<broker>...`
-//! - `handled` or `failed`, with message id, topic, attempt, the time at which the handler began, and the broker, queue and
-//!   offset at which the message was read
+//! - `handled` or `failed`, with message id, topic, attempt, the time at which the handler began, and the
+//!   broker, queue and offset at which the message was read
 //! - `left`
 //!
 //! Go's member prints neither the brokers of its queues nor where a message was read.

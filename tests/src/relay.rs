@@ -1,4 +1,5 @@
-//! A TCP relay that models the network between clients and a broker. It delays both directions, and can drop bytes and count requests. A [`FrameFilter`] can control each frame individually.
+//! A TCP relay that models the network between clients and a broker. It delays both directions, and can drop
+//! bytes and count requests. A [`FrameFilter`] can control each frame individually.
 
 mod frames;
 
@@ -24,7 +25,8 @@ pub use self::frames::{FrameFate, FrameFilter};
 
 /// Forwards connections to a broker. Dropping it closes them, and new ones are refused.
 ///
-/// Each direction of a connection has a thread that reads and one that writes, so the delay does not limit the throughput.
+/// Each direction of a connection has a thread that reads and one that writes, so the delay does not limit
+/// the throughput.
 #[derive(Debug)]
 pub struct Relay {
     shared: Arc<RelayShared>,
@@ -42,13 +44,15 @@ pub enum Direction {
 }
 
 impl Relay {
-    /// The relay address for `broker`: the same port on another loopback address, where no outgoing connection can take it while the relay is closed.
+    /// The relay address for `broker`: the same port on another loopback address, where no outgoing
+    /// connection can take it while the relay is closed.
     #[must_use]
     pub fn address(broker: SocketAddr) -> SocketAddr {
         (IP, broker.port()).into()
     }
 
-    /// Listens at the [`address`](Self::address) for `broker`. Each direction is delayed by half of `round_trip`.
+    /// Listens at the [`address`](Self::address) for `broker`. Each direction is delayed by half of
+    /// `round_trip`.
     ///
     /// # Errors
     ///
@@ -57,8 +61,9 @@ impl Relay {
         Self::listen(Self::address(broker), broker, round_trip, None)
     }
 
-    /// Listens at the port of `server` on `ip`, a loopback address, and gives each frame to `filter`. The filter takes the place of
-    /// [`cut`](Self::cut) and [`count_requests`](Self::count_requests), which have no effect on this relay.
+    /// Listens at the port of `server` on `ip`, a loopback address, and gives each frame to `filter`. The
+    /// filter takes the place of [`cut`](Self::cut) and [`count_requests`](Self::count_requests), which have
+    /// no effect on this relay.
     ///
     /// # Errors
     ///
@@ -72,7 +77,8 @@ impl Relay {
         Self::listen((ip, server.port()).into(), server, round_trip, Some(filter))
     }
 
-    /// Opens a filtered relay at any `address`, without a delay. This is needed for the proxy and version 4, which bind their port on all addresses.
+    /// Opens a filtered relay at any `address`, without a delay. This is needed for the proxy and version 4,
+    /// which bind their port on all addresses.
     ///
     /// # Errors
     ///
@@ -93,7 +99,8 @@ impl Relay {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address)?;
         if let Some(bytes) = filter.as_ref().and_then(|filter| filter.receive_buffer()) {
-            // Set the size on the listener, from which connections inherit it. An accepted connection has already advertised its window.
+            // Set the size on the listener, from which connections inherit it. An accepted connection has
+            // already advertised its window.
             SockRef::from(&listener).set_recv_buffer_size(bytes)?;
         }
         let shared = Arc::new(RelayShared {
@@ -131,7 +138,8 @@ impl Relay {
         self.take_counts(|(_, code)| code)
     }
 
-    /// The counted requests since the last call, by the consumer group that their connection last named. The name is empty if the connection has named no group.
+    /// The counted requests since the last call, by the consumer group that their connection last named. The
+    /// name is empty if the connection has named no group.
     #[must_use]
     pub fn take_request_counts_by_group(&self) -> BTreeMap<String, u64> {
         self.take_counts(|(group, _)| group)
@@ -285,7 +293,8 @@ fn close(sockets: &Sockets) {
 /// The address at which relays without a filter listen.
 pub(crate) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const READ_BYTES: usize = 256 << 10;
-/// The maximum number of queued reads per direction. Far fewer arrive within one delay, so only a peer that stops reading causes backpressure.
+/// The maximum number of queued reads per direction. Far fewer arrive within one delay, so only a peer that
+/// stops reading causes backpressure.
 const MAX_CHUNKS: usize = 4_096;
 
 #[cfg(test)]

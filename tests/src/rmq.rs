@@ -9,7 +9,8 @@ use serde_json::Value;
 
 /// The path of an `rmq` that is built from the current source, or the path in the variable `RMQ_UNDER_TEST`.
 ///
-/// The first call runs cargo, which has nothing to rebuild after a plain `cargo test`. Panics if the build fails.
+/// The first call runs cargo, which has nothing to rebuild after a plain `cargo test`. Panics if the build
+/// fails.
 pub fn program() -> &'static str {
     static PROGRAM: LazyLock<String> =
         LazyLock::new(|| env::var("RMQ_UNDER_TEST").unwrap_or_else(|_| build()));

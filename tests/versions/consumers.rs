@@ -92,13 +92,15 @@ pub(crate) async fn pop_after_group(it: &Fixture) -> Result<Support> {
     Ok(Support::Works)
 }
 
-/// A POP consumer of the group that begins at the first message. Without a return, a message would stay invisible for longer than any wait.
+/// A POP consumer of the group that begins at the first message. Without a return, a message would stay
+/// invisible for longer than any wait.
 pub(crate) fn popping(it: &Fixture) -> Result<PopConsumerBuilder> {
     let consumer = it.application()?.consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
     Ok(consumer.invisible_time(Duration::from_secs(300)).poll_time(Duration::from_secs(2)))
 }
 
-/// Checks the error of `consumer` behind a proxy and before the release `since`. Returns `None` at other targets.
+/// Checks the error of `consumer` behind a proxy and before the release `since`. Returns `None` at other
+/// targets.
 pub(crate) async fn refuse_pop(
     it: &Fixture,
     consumer: PopConsumerBuilder,
@@ -168,7 +170,8 @@ impl Handler {
     }
 }
 
-/// Waits for the topic of the group's dead letters, and returns its name. Brokers before 4.9.2 create it write-only, so it is opened there.
+/// Waits for the topic of the group's dead letters, and returns its name. Brokers before 4.9.2 create it
+/// write-only, so it is opened there.
 pub(crate) async fn open_dead_letters(it: &Fixture) -> Result<String> {
     let is_write_only = it.is_before([4, 9, 2]);
     it.harness(move |cluster, group| {

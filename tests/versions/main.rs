@@ -1,6 +1,7 @@
 //! Checks each feature of the client at any version of Apache RocketMQ, and behind its proxy.
 //!
-//! Each check states by itself which versions have its feature, so that it also tests the client's table of versions.
+//! Each check states by itself which versions have its feature, so that it also tests the client's table of
+//! versions.
 
 mod commands;
 mod consumers;

@@ -77,7 +77,8 @@ pub(crate) async fn start_at_latest(it: &Fixture) -> Result<Support> {
     Ok(Support::Works)
 }
 
-/// A queue with two messages, a batch of 199, and two more messages. Each of the five sends has a time of its own.
+/// A queue with two messages, a batch of 199, and two more messages. Each of the five sends has a time of its
+/// own.
 pub(crate) struct History {
     pub(crate) messages: Vec<ReceivedMessage>,
 }
@@ -108,7 +109,8 @@ impl History {
         found.map_or(203, ReceivedMessage::queue_offset)
     }
 
-    /// Times at which old brokers name a wrong offset, each with the right one: just after a message, at the batch, and just after it.
+    /// Times at which old brokers name a wrong offset, each with the right one: just after a message, at the
+    /// batch, and just after it.
     pub(crate) fn times(&self) -> [(SystemTime, i64); 3] {
         let time = |offset: usize| self.messages[offset].stored_at();
         [(time(0) + MS, 1), (time(2), 2), (time(2) + MS, 201)]

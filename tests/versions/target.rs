@@ -88,7 +88,8 @@ impl Target {
         matches!(self.topology, Topology::ProxyWithAcl(_) | Topology::LeastRights).then_some(APPLICATION)
     }
 
-    /// The account of the producers and consumers of the topic and group `name`. For the least rights, it creates a user of that name.
+    /// The account of the producers and consumers of the topic and group `name`. For the least rights, it
+    /// creates a user of that name.
     pub(crate) fn account_for(&self, name: &str) -> Result<Option<Account>> {
         let Topology::LeastRights = self.topology else { return Ok(self.account()) };
         let account = (&*name.to_owned().leak(), "leastsecret");
@@ -113,7 +114,8 @@ fn start_cluster(version: &str, broker: BrokerSpec) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// A broker with all features that its version has, and short delays. Level 2 has 3 s; retries use the levels from 3 on.
+/// A broker with all features that its version has, and short delays. Level 2 has 3 s; retries use the levels
+/// from 3 on.
 fn broker() -> BrokerSpec {
     BrokerSpec::new("broker-a")
         .with("timerWheelEnable", "true")
@@ -127,7 +129,8 @@ fn broker() -> BrokerSpec {
 fn with_access_control(broker: BrokerSpec) -> BrokerSpec {
     let users = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
     let policies = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
-    // The harness does not sign. These are its requests about topics, settings, statistics, offsets, groups, users and policies.
+    // The harness does not sign. These are its requests about topics, settings, statistics, offsets, groups,
+    // users and policies.
     let unsigned = "17,25,28,43,200,202,3001,3006";
     broker
         .with("authenticationEnabled", "true")

@@ -51,7 +51,8 @@ async fn the_service_gets_ready_and_finishes_its_order_after_sigterm() -> Result
     shop.send(Message::new("orders", "no JSON")).await?;
     assert_eq!(broker.wait_for_stored("%DLQ%billing", 1, LIMIT).await?[0].body, "no JSON");
 
-    // The signal arrives while the handler waits for the response to its invoice, which is the second send (code 310).
+    // The signal arrives while the handler waits for the response to its invoice, which is the second send
+    // (code 310).
     broker.set_faults(FaultSite::EveryBroker, ["code=310,skip=1,delay=1000".parse()?])?;
     shop.send(Message::new("orders", ORDER)).await?;
     let invoices = broker.wait_for_stored("invoices", 1, LIMIT).await?;

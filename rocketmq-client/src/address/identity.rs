@@ -46,7 +46,8 @@ pub(crate) fn is_ours(client_id: &str) -> bool {
     hands_over(client_id) || !takes_a_share(client_id)
 }
 
-/// Whether the member of a consumer group with this id may divide the queues by the list of members, as those of Java and Go do.
+/// Whether the member of a consumer group with this id may divide the queues by the list of members, as those
+/// of Java and Go do.
 pub(crate) fn takes_a_share(client_id: &str) -> bool {
     !client_id.ends_with(NO_SHARE)
 }

@@ -54,7 +54,8 @@ enum Reason {
 }
 
 impl AddressMap {
-    /// The address at which the peer that announces `announced` can be reached. `None` if the map has no entry for it.
+    /// The address at which the peer that announces `announced` can be reached. `None` if the map has no
+    /// entry for it.
     pub(super) fn get(&self, announced: &Peer) -> Option<Peer> {
         let host = normalized(announced.host());
         let port = announced.port();

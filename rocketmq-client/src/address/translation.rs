@@ -14,7 +14,8 @@ use super::{
     map::{AddressMap, AddressMapError},
 };
 
-/// How the addresses that brokers announce are translated to those at which they can be reached. Cheap to clone.
+/// How the addresses that brokers announce are translated to those at which they can be reached. Cheap to
+/// clone.
 #[derive(Clone, Default)]
 pub(crate) enum AddressTranslation {
     /// Brokers can be reached at the addresses that they announce.

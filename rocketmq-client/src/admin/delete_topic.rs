@@ -75,8 +75,8 @@ impl Admin {
     /// The route is only deleted from the name servers once every master has confirmed, so a partly failed
     /// call can be retried.
     ///
-    /// A broker that is down and has left the route keeps the topic, and one with `autoCreateTopicEnable` creates it again at the next
-    /// send. Brokers before 5.0 keep the offsets of consumer groups.
+    /// A broker that is down and has left the route keeps the topic, and one with `autoCreateTopicEnable`
+    /// creates it again at the next send. Brokers before 5.0 keep the offsets of consumer groups.
     ///
     /// # Errors
     ///

@@ -45,7 +45,8 @@ pub struct BrokerRuntimeInfo {
 }
 
 impl Admin {
-    /// Returns the masters and replicas that the name servers know, ordered by name and id, each with its version and load.
+    /// Returns the masters and replicas that the name servers know, ordered by name and id, each with its
+    /// version and load.
     ///
     /// # Errors
     ///

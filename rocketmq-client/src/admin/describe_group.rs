@@ -45,7 +45,8 @@ use crate::{
 };
 
 impl Admin {
-    /// Returns the members of `group`, and its offsets, lag and owner in each queue. It neither creates nor joins the group.
+    /// Returns the members of `group`, and its offsets, lag and owner in each queue. It neither creates nor
+    /// joins the group.
     ///
     /// The call queries all masters, and reaches each member through one of them. The parts are read at
     /// slightly different times, so a queue in the middle of a hand-over may show no owner, or two. For

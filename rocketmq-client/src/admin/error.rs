@@ -27,7 +27,8 @@ pub enum AdminError {
     /// No name server has returned a usable response.
     #[error("{} no name server answered{}", RouteErrorKind::CODE_IDS[2], name_servers(.0))]
     NameServers(Vec<PeerFailure>),
-    /// None of the selected brokers has a running master. The text is `broker NAME`, `cluster NAME` or `any broker`.
+    /// None of the selected brokers has a running master. The text is `broker NAME`, `cluster NAME` or
+    /// `any broker`.
     #[error("no running master is known for {}", Excerpt::text(.0))]
     NoMaster(String),
     /// Some brokers have not created the topic, or have not confirmed it: see [`PeerFailure::certainty`].

@@ -7,12 +7,14 @@ use rocketmq_transport::Excerpt;
 use super::{error::AdminError, group_options::GroupOptions, outcome::BrokerOutcome};
 use crate::{message::queue::MessageQueue, observe::load::ConsumerLoad};
 
-/// The members and the progress of a consumer group: the result of [`Admin::describe_group`](super::Admin::describe_group).
+/// The members and the progress of a consumer group: the result of
+/// [`Admin::describe_group`](super::Admin::describe_group).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// The members that at least one broker knows, ordered by id. Brokers do not know consumers behind a proxy, nor those that send no
-    /// heartbeats. [`GroupAtBroker::delivered_per_second`] shows whether such consumers receive messages.
+    /// The members that at least one broker knows, ordered by id. Brokers do not know consumers behind a
+    /// proxy, nor those that send no heartbeats. [`GroupAtBroker::delivered_per_second`] shows whether such
+    /// consumers receive messages.
     pub members: Vec<MemberDescription>,
     /// The group's state on each broker, ordered by broker name.
     pub brokers: Vec<BrokerOutcome<GroupAtBroker>>,
@@ -97,9 +99,11 @@ pub struct GroupAtBroker {
     pub consume_type: Option<String>,
     /// The subscriptions that the broker uses for the group, ordered by topic.
     pub subscriptions: Vec<GroupSubscription>,
-    /// The queues of the topics for which the group has offsets or subscriptions, including retry topics, ordered by topic and id.
+    /// The queues of the topics for which the group has offsets or subscriptions, including retry topics,
+    /// ordered by topic and id.
     pub queues: Vec<GroupQueue>,
-    /// The messages per second that the broker has delivered to the group, over the last minute. It is updated every 10 s.
+    /// The messages per second that the broker has delivered to the group, over the last minute. It is
+    /// updated every 10 s.
     pub delivered_per_second: f64,
     /// The group's dead letters on this broker. `None` if the query failed, for example for lack of
     /// permission.
@@ -181,7 +185,8 @@ impl GroupAtBroker {
 pub struct GroupQueue {
     /// The queue.
     pub queue: MessageQueue,
-    /// The next offset that the group will read. `None` if it has committed none. Brokers before 5.0 may report 0 instead.
+    /// The next offset that the group will read. `None` if it has committed none. Brokers before 5.0 may
+    /// report 0 instead.
     pub committed: Option<i64>,
     /// The offset that the next message will have.
     pub latest: i64,
@@ -194,7 +199,8 @@ pub struct GroupQueue {
 }
 
 impl GroupQueue {
-    /// The number of messages from the committed offset on, including those that the filter excludes. `None` without a committed offset.
+    /// The number of messages from the committed offset on, including those that the filter excludes. `None`
+    /// without a committed offset.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
         self.committed.map(|committed| self.latest.saturating_sub(committed).max(0))

@@ -38,7 +38,8 @@ pub struct GroupFlow {
 }
 
 impl GroupFlow {
-    /// The flow in the queues that have a committed offset in both `earlier` and `later`, which are `period` apart.
+    /// The flow in the queues that have a committed offset in both `earlier` and `later`, which are `period`
+    /// apart.
     pub fn between<'a>(
         earlier: impl IntoIterator<Item = &'a GroupQueue>,
         later: impl IntoIterator<Item = &'a GroupQueue>,

@@ -10,9 +10,11 @@ pub struct GroupOptions {
     pub is_enabled: bool,
     /// Whether its members may use broadcasting. Default `true`.
     pub allows_broadcast: bool,
-    /// Whether a proxy delivers to its gRPC consumers in order. Default `false`. Brokers before 5.0 do not store it.
+    /// Whether a proxy delivers to its gRPC consumers in order. Default `false`. Brokers before 5.0 do not
+    /// store it.
     pub is_ordered: bool,
-    /// The number of queues of the retry topic. With 0, the broker discards the messages that Java's consumers send back. Default 1, at most `i32::MAX`.
+    /// The number of queues of the retry topic. With 0, the broker discards the messages that Java's
+    /// consumers send back. Default 1, at most `i32::MAX`.
     pub retry_queues: u32,
     /// How many times a message is retried for consumers that have no limit of their own. Default 16, at most
     /// `i32::MAX`.

@@ -80,8 +80,9 @@ impl Admin {
     /// that the user has permission to read them. [`update_group`](Self::update_group) changes individual
     /// settings.
     ///
-    /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first, because brokers would store retries
-    /// in queues that nobody reads. That needs the permission to create topics. A broker that refuses it keeps the old settings.
+    /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first,
+    /// because brokers would store retries in queues that nobody reads. That needs the permission to create
+    /// topics. A broker that refuses it keeps the old settings.
     ///
     /// # Errors
     ///
@@ -119,7 +120,8 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// [`AdminError::GroupNotFound`] if no broker has the group, or as for [`create_group`](Self::create_group). Nothing was changed.
+    /// [`AdminError::GroupNotFound`] if no broker has the group, or as for
+    /// [`create_group`](Self::create_group). Nothing was changed.
     ///
     /// # Cancel safety
     ///
@@ -149,8 +151,8 @@ impl Admin {
     /// Deletes the settings and the offsets of `group` at the masters of `brokers`. It also succeeds on
     /// brokers where the group does not exist.
     ///
-    /// Stop its consumers first, because their requests create the group again. Its retry topics and dead letters stay;
-    /// [`delete_topic`](Self::delete_topic) deletes them.
+    /// Stop its consumers first, because their requests create the group again. Its retry topics and dead
+    /// letters stay; [`delete_topic`](Self::delete_topic) deletes them.
     ///
     /// # Errors
     ///

@@ -224,7 +224,8 @@ impl Admin {
         if validate::is_group(&qualified) { Ok(qualified) } else { Err(AdminError::InvalidGroup) }
     }
 
-    /// The name of a broker's `topic` as the application knows it. A topic of another namespace keeps its name.
+    /// The name of a broker's `topic` as the application knows it. A topic of another namespace keeps its
+    /// name.
     pub(super) fn strip(&self, topic: &str) -> String {
         self.client.routes.namespace().strip(topic).unwrap_or(topic.into()).into_owned()
     }

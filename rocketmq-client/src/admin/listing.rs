@@ -26,8 +26,8 @@ pub struct Listing<T> {
 }
 
 impl<T: Send + 'static> Listing<T> {
-    /// Runs `requests` at the same time. Each response is an entry, in the order of arrival. After the first one that `has_data`, the others get
-    /// [`GRACE`], or half of the time that is left.
+    /// Runs `requests` at the same time. Each response is an entry, in the order of arrival. After the first
+    /// one that `has_data`, the others get [`GRACE`], or half of the time that is left.
     pub(super) async fn collect<F>(
         requests: Vec<(Peer, F)>,
         content: &'static str,

@@ -29,7 +29,8 @@ use crate::{
 pub struct QueuePage {
     /// The messages, in their order. Empty if the requested offset is outside of `offsets`.
     pub messages: Vec<Result<ReceivedMessage, CorruptMessage>>,
-    /// The offset of the next page. It is above the requested offset, unless that is at or past the end of the queue.
+    /// The offset of the next page. It is above the requested offset, unless that is at or past the end of
+    /// the queue.
     pub next_offset: i64,
     /// The offsets currently stored in the queue. The broker has deleted earlier messages.
     pub offsets: Range<i64>,
@@ -133,7 +134,8 @@ impl BrokerCaller {
 }
 
 impl QueuePage {
-    /// Takes the messages from `next_offset` on. A corrupt one ends the page, since it may hide those behind it.
+    /// Takes the messages from `next_offset` on. A corrupt one ends the page, since it may hide those behind
+    /// it.
     fn fill(&mut self, messages: impl Iterator<Item = Result<ReceivedMessage, CorruptMessage>>) {
         let mut bytes = 0;
         for message in messages {

@@ -53,7 +53,8 @@ pub enum ResendMode {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ResentLetters {
-    /// Each dead letter with its result. After a failure, [`AdminError::certainty`] says whether it may have been resent.
+    /// Each dead letter with its result. After a failure, [`AdminError::certainty`] says whether it may have
+    /// been resent.
     pub letters: Vec<(ReceivedMessage, Result<(), AdminError>)>,
     /// Whether the group's retry queues could be verified. `false` if the server refused to return the
     /// group's settings, as the proxy does. In that case, confirmed copies never arrive if `retryQueueNums`

@@ -22,7 +22,8 @@ pub struct TopicBroker {
     pub is_writable: bool,
     /// The number of queues for reading.
     pub read_queues: u32,
-    /// The number of queues for sending. It differs from `read_queues` while the number of queues is being changed.
+    /// The number of queues for sending. It differs from `read_queues` while the number of queues is being
+    /// changed.
     pub write_queues: u32,
 }
 

@@ -22,8 +22,8 @@ pub struct TopicOptions {
     pub queues: NonZeroU16,
     /// What clients may do. Default [`TopicPermission::ReadWrite`].
     pub permission: TopicPermission,
-    /// The kind of messages that the topic is for. Default `None`: a new topic is [`Normal`](TopicMessageType::Normal), and an existing
-    /// one keeps its type.
+    /// The kind of messages that the topic is for. Default `None`: a new topic is
+    /// [`Normal`](TopicMessageType::Normal), and an existing one keeps its type.
     pub message_type: Option<TopicMessageType>,
 }
 

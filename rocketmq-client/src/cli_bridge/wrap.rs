@@ -3,8 +3,8 @@
 /// The width that reports keep to.
 pub const COLUMNS: usize = 100;
 
-/// The lines of `text` for a width of `columns`. A longer word gets a line of its own. A command in backticks counts as one word, so that
-/// it can be pasted.
+/// The lines of `text` for a width of `columns`. A longer word gets a line of its own. A command in backticks
+/// counts as one word, so that it can be pasted.
 pub fn wrap(text: &str, columns: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut rest = Some(text);

@@ -1,6 +1,10 @@
-//! Paces the per-message requests of a client's consumers: copies, send-backs, and changes of the invisible time.
+//! Paces the per-message requests of a client's consumers: copies, send-backs, and changes of the invisible
+//! time.
 //!
-//! A failed batch needs one such request per message. If all were sent at once, they would queue up and time out even though the broker executes them, and they would crowd out sends and commits. Each request therefore waits for capacity in a [`SendWindow`], and its timeout starts afterwards. Windows are per broker, so that an unresponsive broker does not hold up the others.
+//! A failed batch needs one such request per message. If all were sent at once, they would queue up and time
+//! out even though the broker executes them, and they would crowd out sends and commits. Each request
+//! therefore waits for capacity in a [`SendWindow`], and its timeout starts afterwards. Windows are per
+//! broker, so that an unresponsive broker does not hold up the others.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -38,7 +42,8 @@ pub(crate) struct WindowPermit {
 impl BrokerWindows {
     /// Waits in FIFO order for capacity for a request with a body of `bytes`. Cancel safe.
     ///
-    /// If an earlier request finds `broker` unavailable meanwhile, fails with that request's error. Otherwise each waiter would sit through the timeouts of all requests ahead of it.
+    /// If an earlier request finds `broker` unavailable meanwhile, fails with that request's error. Otherwise
+    /// each waiter would sit through the timeouts of all requests ahead of it.
     pub(crate) async fn acquire(
         &self,
         broker: &Arc<str>,
@@ -98,5 +103,6 @@ impl Drop for WindowPermit {
     }
 }
 
-/// The windows are sized to protect other requests with this timeout, which then queue for about half a second behind the paced requests.
+/// The windows are sized to protect other requests with this timeout, which then queue for about half a
+/// second behind the paced requests.
 const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);

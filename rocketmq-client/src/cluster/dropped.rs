@@ -1,9 +1,13 @@
 //! Detects and resends pulls whose responses Apache's proxy has dropped.
 //!
-//! The proxy silently drops a response while 64 KiB of other responses are queued on the connection (apache/rocketmq#8159). A timeout proves nothing, since the response may just be late. The client therefore sends a *probe*: a request for the queue's end offset, which takes the same path and has a short response. If the probe's response arrives first, the pull is hedged with a second one.
+//! The proxy silently drops a response while 64 KiB of other responses are queued on the connection
+//! (apache/rocketmq#8159). A timeout proves nothing, since the response may just be late. The client
+//! therefore sends a *probe*: a request for the queue's end offset, which takes the same path and has a short
+//! response. If the probe's response arrives first, the pull is hedged with a second one.
 //!
 //! - A pull for stored messages is probed when its response is overdue: [`DroppedResponses::repeat`].
-//! - A long poll that the broker holds is probed after a backlog or a drop on its connection: [`DroppedResponses::check_held`].
+//! - A long poll that the broker holds is probed after a backlog or a drop on its connection:
+//!   [`DroppedResponses::check_held`].
 
 use std::{future::ready, time::Duration};
 
@@ -39,7 +43,8 @@ impl DroppedResponses {
         self.last_drop.lock().is_some_and(|at| at.elapsed() < RECENT)
     }
 
-    /// Records the result of any pull. Reading a backlog can make the proxy drop other pulls' responses, even with only one pull at a time.
+    /// Records the result of any pull. Reading a backlog can make the proxy drop other pulls' responses, even
+    /// with only one pull at a time.
     pub(crate) fn record(&self, result: &PullResult) {
         if let Ok((PullStatus::Found(_), response)) = result
             && (response.next_offset < response.max_offset || self.are_recent())
@@ -48,7 +53,8 @@ impl DroppedResponses {
         }
     }
 
-    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it. Calls `on_drop` if a hedged pull completes first.
+    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it. Calls `on_drop` if a
+    /// hedged pull completes first.
     pub(crate) async fn repeat<F: Future<Output = PullResult>>(
         &self,
         send: impl Fn() -> F,
@@ -71,7 +77,8 @@ impl DroppedResponses {
         Ok(response)
     }
 
-    /// Runs concurrently with a long poll at `offset`. If its response seems to be dropped, fetches and returns a replacement. `send` makes the same pull without long polling.
+    /// Runs concurrently with a long poll at `offset`. If its response seems to be dropped, fetches and
+    /// returns a replacement. `send` makes the same pull without long polling.
     pub(crate) async fn check_held<F: Future<Output = PullResult>>(
         &self,
         offset: i64,
@@ -112,7 +119,8 @@ impl DroppedResponses {
         }
     }
 
-    /// Sends probes until one completes, since their responses can be dropped too. Returns `None` if the server refuses the probe.
+    /// Sends probes until one completes, since their responses can be dropped too. Returns `None` if the
+    /// server refuses the probe.
     async fn ask_end(&self, probe: Probe<'_, '_>) -> Result<Option<i64>, OperationError> {
         match first_response(self.patience(), probe, || ready(())).await.0 {
             Err(OperationError::Answer { .. } | OperationError::Unreadable { .. }) => Ok(None),
@@ -128,7 +136,8 @@ impl DroppedResponses {
     }
 }
 
-/// Hedges `send` until one request completes. Each further request waits for a growing delay, and then for `may_repeat`.
+/// Hedges `send` until one request completes. Each further request waits for a growing delay, and then for
+/// `may_repeat`.
 ///
 /// Returns the result, whether it came from a hedged request, and when that request was sent.
 async fn first_response<F: Future, W: Future<Output = ()>>(
@@ -153,7 +162,8 @@ async fn first_response<F: Future, W: Future<Output = ()>>(
     }
 }
 
-/// A random duration between `time` and twice `time`, so that pulls that were dropped together do not collide again.
+/// A random duration between `time` and twice `time`, so that pulls that were dropped together do not collide
+/// again.
 fn spread(time: Duration) -> Duration {
     time.mul_f64(1.0 + fastrand::f64())
 }
@@ -162,7 +172,8 @@ pub(crate) const REMEDY: &str = "start the proxy with -Dcom.rocketmq.remoting.wr
                       -Dcom.rocketmq.remoting.write.buffer.low.water.mark=33554432";
 /// The shortest time after which a response is overdue, at a proxy that has dropped one.
 const MIN_PATIENCE: Duration = Duration::from_millis(100);
-/// The shortest time after which a response is overdue, at a proxy without known drops. It also limits an idle queue to about one probe per second.
+/// The shortest time after which a response is overdue, at a proxy without known drops. It also limits an
+/// idle queue to about one probe per second.
 const CHECK_DELAY: Duration = Duration::from_millis(600);
 /// The factor by which idle queues are probed less often while there are no recent drops.
 const DELAYS_WITHOUT_DROPS: usize = 4;

@@ -34,7 +34,9 @@ pub(crate) struct KeyQuery {
 }
 
 impl KeyQuery {
-    /// Retries until `select` finds a match in a response, the broker has found nothing for [`INDEX_DELAY`] or refuses the query, or time runs out. Responses may contain records with other keys, because the index stores only hashes.
+    /// Retries until `select` finds a match in a response, the broker has found nothing for [`INDEX_DELAY`]
+    /// or refuses the query, or time runs out. Responses may contain records with other keys, because the
+    /// index stores only hashes.
     pub(crate) async fn find<T>(
         &self,
         retry: &mut BrokerRetry<'_>,
@@ -67,7 +69,8 @@ impl KeyQuery {
         }
     }
 
-    /// Sends one request. It gets a share of the remaining time, so that another one can follow if the connection is dead.
+    /// Sends one request. It gets a share of the remaining time, so that another one can follow if the
+    /// connection is dead.
     pub(crate) async fn send(
         &self,
         peer: &Peer,
@@ -90,8 +93,8 @@ impl KeyQuery {
     }
 }
 
-/// Whether a broker has refused the signature of the query. Brokers before 5.0 do so if the query has an extension
-/// field, see [`KeyKind::Unspecified`].
+/// Whether a broker has refused the signature of the query. Brokers before 5.0 do so if the query has an
+/// extension field, see [`KeyKind::Unspecified`].
 fn is_signature_refused(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { code: Code::SYSTEM_ERROR, remark }
         if StatusClass::of(Code::SYSTEM_ERROR, remark) == StatusClass::Rejected)

@@ -1,6 +1,9 @@
-//! Tracks each broker's send latency, to avoid slow brokers and to choose targets for hedged requests. Callers pass in the current time.
+//! Tracks each broker's send latency, to avoid slow brokers and to choose targets for hedged requests.
+//! Callers pass in the current time.
 //!
-//! A broker's latency is the duration of a recently completed send, or the age of a later send that is still waiting, whichever is longer. Latencies are only compared between brokers, so a distant or uniformly slow cluster is treated like a fast one.
+//! A broker's latency is the duration of a recently completed send, or the age of a later send that is still
+//! waiting, whichever is longer. Latencies are only compared between brokers, so a distant or uniformly slow
+//! cluster is treated like a fast one.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +18,8 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The latencies of a client's brokers, shared by all topics. An entry lives as long as a route or a send references it.
+/// The latencies of a client's brokers, shared by all topics. An entry lives as long as a route or a send
+/// references it.
 #[derive(Debug, Default)]
 pub(crate) struct LatencyTable(Mutex<BTreeMap<BrokerAddress, Weak<BrokerLatency>>>);
 
@@ -33,7 +37,8 @@ pub(crate) struct Latency {
     latest: Option<Instant>,
     /// The latest send that got a response. Earlier sends say nothing about the current latency.
     answered: Option<Instant>,
-    /// The oldest send since `answered` that is known to be waiting. Only one is kept, so long-waiting sends report themselves again.
+    /// The oldest send since `answered` that is known to be waiting. Only one is kept, so long-waiting sends
+    /// report themselves again.
     waiting: Option<Instant>,
     sample: Option<Sample>,
     /// The last sample that was [`SLOW`].
@@ -127,7 +132,8 @@ impl Latency {
         self.sample_at(since).map_or(waited, |sample| sample.took.max(waited))
     }
 
-    /// Whether new sends should avoid this broker in favour of one with the latency `best`. That is the case once its latency has exceeded twice `best` plus [`MIN_LAG`] for at least [`SLOW`].
+    /// Whether new sends should avoid this broker in favour of one with the latency `best`. That is the case
+    /// once its latency has exceeded twice `best` plus [`MIN_LAG`] for at least [`SLOW`].
     #[inline]
     pub(crate) fn lags_behind(&self, best: Duration, now: Instant) -> bool {
         let lags = |latency: Duration| latency > MIN_LAG && is_much_faster(best, latency - MIN_LAG);
@@ -145,7 +151,8 @@ impl Latency {
     }
 
     fn sample_at(&self, at: Instant) -> Option<Sample> {
-        // An expired sample stays valid while a send is waiting, so that only this one send tests whether the broker is still slow.
+        // An expired sample stays valid while a send is waiting, so that only this one send tests whether the
+        // broker is still slow.
         self.sample.filter(|sample| self.waiting.is_some() || sample.holds_at(at))
     }
 
@@ -174,7 +181,8 @@ impl Sample {
         self.ended - self.held_since
     }
 
-    /// How long the sample stays valid: as long as the latency had been stable. One slow response is thus soon forgotten, and a broker that stays slow is tried less and less often.
+    /// How long the sample stays valid: as long as the latency had been stable. One slow response is thus
+    /// soon forgotten, and a broker that stays slow is tried less and less often.
     fn hold(&self) -> Duration {
         self.held().min(MAX_AVOIDANCE)
     }
@@ -184,16 +192,18 @@ impl Sample {
     }
 }
 
-/// Whether `latency` is less than half of `other`. Smaller differences are usual among equally loaded brokers.
+/// Whether `latency` is less than half of `other`. Smaller differences are usual among equally loaded
+/// brokers.
 #[inline]
 pub(crate) fn is_much_faster(latency: Duration, other: Duration) -> bool {
     latency.saturating_add(latency) < other
 }
 
-/// How long a broker has to be silent, or slower than others, before sends avoid it. Java clients use the same value
-/// (`MQFaultStrategy`).
+/// How long a broker has to be silent, or slower than others, before sends avoid it. Java clients use the
+/// same value (`MQFaultStrategy`).
 pub(crate) const SLOW: Duration = Duration::from_millis(550);
-/// Latency differences up to this value are ignored, so that brokers in another zone still get their share of a topic.
+/// Latency differences up to this value are ignored, so that brokers in another zone still get their share of
+/// a topic.
 const MIN_LAG: Duration = Duration::from_millis(200);
 /// The longest time for which sends avoid a slow broker. Only a send can show that it has become fast again.
 const MAX_AVOIDANCE: Duration = Duration::from_secs(30);

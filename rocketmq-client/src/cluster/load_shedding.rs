@@ -1,8 +1,12 @@
 //! Load shedding: decides when a waiting send gives way to newer sends.
 //!
-//! Under overload, a strict FIFO queue would serve only sends that are about to expire, and none would be confirmed. A send therefore leaves its wait queue once its response would arrive too late. It rejoins at the back if a recent response shows that it still has a chance, or if no attempt is in flight.
+//! Under overload, a strict FIFO queue would serve only sends that are about to expire, and none would be
+//! confirmed. A send therefore leaves its wait queue once its response would arrive too late. It rejoins at
+//! the back if a recent response shows that it still has a chance, or if no attempt is in flight.
 //!
-//! The allowed wait, the send's *patience*, follows the measured response time. A fixed share of the timeout would confirm nothing once responses take longer than the rest, and would shed bursts that fast brokers could absorb.
+//! The allowed wait, the send's *patience*, follows the measured response time. A fixed share of the timeout
+//! would confirm nothing once responses take longer than the rest, and would shed bursts that fast brokers
+//! could absorb.
 
 use std::{
     pin::pin,
@@ -13,7 +17,8 @@ use std::{
 use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep, timeout};
 
-/// One producer's response time measurements, in nanoseconds. No value synchronises other memory, and a lost sample is harmless, hence `Relaxed`.
+/// One producer's response time measurements, in nanoseconds. No value synchronises other memory, and a lost
+/// sample is harmless, hence `Relaxed`.
 #[derive(Debug, Default)]
 pub(crate) struct LoadShedding {
     /// The recent peak of the time from the first byte of a request to its response.
@@ -79,7 +84,8 @@ impl LoadShedding {
         }
     }
 
-    /// Waits after a send has given way. Returns `true` when it may rejoin its wait queue, or `false` when only [`MIN_MARGIN`] of its time is left. Cancel safe.
+    /// Waits after a send has given way. Returns `true` when it may rejoin its wait queue, or `false` when
+    /// only [`MIN_MARGIN`] of its time is left. Cancel safe.
     pub(crate) async fn stand_aside(&self, deadline: RequestDeadline) -> bool {
         loop {
             let spare = deadline.remaining(Instant::now()).saturating_sub(MIN_MARGIN);
@@ -105,7 +111,8 @@ impl LoadShedding {
         // If no send seems to have enough time, the newest have the best chance.
         let max_age = (spare - margin).max(budget / 16);
         match max_age.saturating_sub(budget.saturating_sub(remaining)) {
-            // The send is already too old. It gives way sooner than newer sends, so that it stays behind them.
+            // The send is already too old. It gives way sooner than newer sends, so that it stays behind
+            // them.
             0 => Duration::from_nanos(max_age.min(remaining) / 2),
             left => Duration::from_nanos(left),
         }
@@ -116,7 +123,9 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The peak decays to about a third within this many responses. Bodies differ in size and sockets accept bytes in bursts, so individual response times vary widely.
+/// The peak decays to about a third within this many responses. Bodies differ in size and sockets accept
+/// bytes in bursts, so individual response times vary widely.
 const PEAK_SAMPLES: u64 = 64;
-/// The time reserved before a deadline for timer and scheduling delays. `MIN_REMAINING` in `producer/policy/plan.rs` is derived from it.
+/// The time reserved before a deadline for timer and scheduling delays. `MIN_REMAINING` in
+/// `producer/policy/plan.rs` is derived from it.
 pub(crate) const MIN_MARGIN: Duration = Duration::from_millis(50);

@@ -1,6 +1,8 @@
 //! Verifies that a received message's log position is valid at a broker.
 //!
-//! A send-back copies whichever record is at the given position in the broker's log. But a received message's position can refer to another file, as for a compacted topic, or to another server's log. The message does not reveal this, so the client fetches the record and compares it.
+//! A send-back copies whichever record is at the given position in the broker's log. But a received message's
+//! position can refer to another file, as for a compacted topic, or to another server's log. The message does
+//! not reveal this, so the client fetches the record and compares it.
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, Transport};
@@ -11,7 +13,8 @@ use crate::{
     protocol::{admin::view_message::ViewMessage, operation},
 };
 
-/// Whether the record at the message's position at `peer` contains exactly `message`. The proxy and access control may refuse the request. Cancel safe.
+/// Whether the record at the message's position at `peer` contains exactly `message`. The proxy and access
+/// control may refuse the request. Cancel safe.
 pub(crate) async fn is_at_its_position(
     transport: &Transport,
     peer: &Peer,

@@ -1,6 +1,11 @@
-//! Sends a copy of a received message to its group's retry topic or dead-letter queue. Unlike a send-back, this transfers the body.
+//! Sends a copy of a received message to its group's retry topic or dead-letter queue. Unlike a send-back,
+//! this transfers the body.
 //!
-//! While the group holds a queue lock, brokers since 5.1.1 divert a retry to the dead-letter queue and still report success. No request reveals such a lock. As a guard, a retry carries an invalid timer in addition to its delay level. Brokers normally discard the timer of a message that has a level. Diverting removes the level, so the broker then rejects the invalid timer and stores nothing (`SendMessageProcessor`, `HookUtils`).
+//! While the group holds a queue lock, brokers since 5.1.1 divert a retry to the dead-letter queue and still
+//! report success. No request reveals such a lock. As a guard, a retry carries an invalid timer in addition
+//! to its delay level. Brokers normally discard the timer of a message that has a level. Diverting removes
+//! the level, so the broker then rejects the invalid timer and stores nothing (`SendMessageProcessor`,
+//! `HookUtils`).
 
 use std::{
     borrow::Cow,
@@ -49,13 +54,17 @@ pub(crate) struct MessageCopy<'a> {
 /// Where a copy is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CopyTarget {
-    /// `%RETRY%<group>`, after a delay level as in a send-back. Brokers since 5.1.1 refuse it while the group holds a queue lock.
+    /// `%RETRY%<group>`, after a delay level as in a send-back. Brokers since 5.1.1 refuse it while the group
+    /// holds a queue lock.
     Retry { delay_level: i32 },
-    /// `%RETRY%<group>_<topic>`, which POP reads. Brokers need a group `<group>_<topic>` for it, and create one by default.
+    /// `%RETRY%<group>_<topic>`, which POP reads. Brokers need a group `<group>_<topic>` for it, and create
+    /// one by default.
     PopRetry { delay: Duration, next_attempt: u32 },
-    /// `%DLQ%<group>`, through a send to the retry topic that exceeds the retry limit. This needs no extra permission, and creates the topic.
+    /// `%DLQ%<group>`, through a send to the retry topic that exceeds the retry limit. This needs no extra
+    /// permission, and creates the topic.
     DeadLetters,
-    /// `%DLQ%<group>`, through a direct send. This needs send permission, and the topic must exist or be auto-created.
+    /// `%DLQ%<group>`, through a direct send. This needs send permission, and the topic must exist or be
+    /// auto-created.
     DeadLetterTopic,
 }
 
@@ -65,7 +74,8 @@ impl<'a> MessageCopy<'a> {
         !message.body().is_empty() || message.unreadable_body().is_some()
     }
 
-    /// `None` unless a copy [is possible](Self::is_possible). A body that cannot be read is copied as it was stored.
+    /// `None` unless a copy [is possible](Self::is_possible). A body that cannot be read is copied as it was
+    /// stored.
     pub(crate) async fn new(
         message: &'a ReceivedMessage,
         group: &'a str,
@@ -173,7 +183,8 @@ pub(crate) fn is_locked_out(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { remark, .. } if remark.starts_with(LOCKED_OUT))
 }
 
-/// Compresses the body with the default compression settings, and returns it with its `sysFlag`. Uncompressed, it might exceed the brokers' size limit.
+/// Compresses the body with the default compression settings, and returns it with its `sysFlag`.
+/// Uncompressed, it might exceed the brokers' size limit.
 async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
     let Compression { format, min_bytes } = Compression::default();
     if body.len() < min_bytes {
@@ -197,7 +208,8 @@ const OF_TIMER: &str = "timer message";
 /// The bits of a `sysFlag` that say whether and how a body is compressed (`MessageSysFlag`).
 const COMPRESSION_BITS: i32 = 0x701;
 
-/// Properties that describe the original's path through its broker (`MessageConst`). They would delay or divert a copy, make it a half message, or get it rejected.
+/// Properties that describe the original's path through its broker (`MessageConst`). They would delay or
+/// divert a copy, make it a half message, or get it rejected.
 const OF_THE_RECORD: &[&str] = &[
     properties::CHECK_IMMUNITY,
     properties::HALF_MESSAGE,

@@ -34,7 +34,8 @@ impl<T: Send + 'static> NameServerQueries<T> {
         self.tasks.is_empty()
     }
 
-    /// Waits for the next request to finish. Returns its response, or records its failure and returns `None`. Cancel safe.
+    /// Waits for the next request to finish. Returns its response, or records its failure and returns `None`.
+    /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(T, Peer)> {
         let (response, peer) = joined(self.tasks.join_next().await?)?;
         self.pending.retain(|pending| *pending != peer);

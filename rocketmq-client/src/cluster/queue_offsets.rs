@@ -33,7 +33,8 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// A queue at its broker. Names include the namespace. Failed requests are not retried, and all methods are cancel safe.
+/// A queue at its broker. Names include the namespace. Failed requests are not retried, and all methods are
+/// cancel safe.
 #[derive(Clone, Copy)]
 pub(crate) struct QueueOffsets<'a> {
     pub(crate) transport: &'a Transport,
@@ -43,12 +44,14 @@ pub(crate) struct QueueOffsets<'a> {
     pub(crate) topic: &'a str,
     pub(crate) queue_id: i32,
     pub(crate) options: CallOptions,
-    /// Receives the late-response handle of each request that stops waiting for its response. If unset, a request is resent when its server is going away.
+    /// Receives the late-response handle of each request that stops waiting for its response. If unset, a
+    /// request is resent when its server is going away.
     pub(crate) on_late: Option<&'a (dyn Fn(LateAnswer) + Sync)>,
 }
 
 impl<'a> QueueOffsets<'a> {
-    /// `topic` is the queue's topic with its namespace. The requests take no read permit, so a missing response does not delay commits.
+    /// `topic` is the queue's topic with its namespace. The requests take no read permit, so a missing
+    /// response does not delay commits.
     pub(crate) fn of(
         transport: &'a Transport,
         log: &'a FailureLogger,
@@ -108,7 +111,9 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// Returns a copy for requests that Java's consumers do not make, and that a server may therefore ignore. Such a request gets half of the remaining time. A missing response does not mark the connection as dead, and is not awaited later.
+    /// Returns a copy for requests that Java's consumers do not make, and that a server may therefore ignore.
+    /// Such a request gets half of the remaining time. A missing response does not mark the connection as
+    /// dead, and is not awaited later.
     fn optional(&self) -> Self {
         let mut options = may_stay_unanswered(self.options);
         options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);
@@ -117,7 +122,9 @@ impl<'a> QueueOffsets<'a> {
 
     /// Whether an offset of 0 from an old broker was really committed, or stands for no offset.
     ///
-    /// This queries the group's time lag, for which the broker looks up the message at the committed offset, or at -1. If it finds none, either the group has no offset or the first message has expired. Listing all offsets would also work, but the list can exceed the frame limit.
+    /// This queries the group's time lag, for which the broker looks up the message at the committed offset,
+    /// or at -1. If it finds none, either the group has no offset or the first message has expired. Listing
+    /// all offsets would also work, but the list can exceed the frame limit.
     async fn has_stored_zero(&self, group: &str) -> Result<bool, OperationError> {
         let spans = self.call(&GetTimeSpans { group, topic: self.topic }).await?.0;
         let span = spans.and_then(|spans| {
@@ -155,7 +162,8 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// The offset of the last message that was stored at `time_ms` or earlier, or else the start of the queue.
+    /// The offset of the last message that was stored at `time_ms` or earlier, or else the start of the
+    /// queue.
     pub(crate) async fn last_until(&self, time_ms: i64) -> Result<i64, OperationError> {
         let (named, version) = self.search(time_ms, Some("UPPER")).await?;
         if !version.lacks(Feature::UPPER_BOUNDARY) {
@@ -167,9 +175,12 @@ impl<'a> QueueOffsets<'a> {
         }
     }
 
-    /// Returns an offset no greater than the queue's end offset at `time`. May [pull the last message](Self::last_time) as `group`.
+    /// Returns an offset no greater than the queue's end offset at `time`. May [pull the last
+    /// message](Self::last_time) as `group`.
     ///
-    /// The client's and the broker's clocks may differ. But the broker's clock has at least reached the last message's store time, so subtracting `time.elapsed()` from that gives a lower bound for `time` on the broker's clock.
+    /// The client's and the broker's clocks may differ. But the broker's clock has at least reached the last
+    /// message's store time, so subtracting `time.elapsed()` from that gives a lower bound for `time` on the
+    /// broker's clock.
     pub(crate) fn end_before<'f>(
         &'f self,
         time: Instant,
@@ -194,9 +205,12 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// Returns the last message's store time, unless it has expired, and the queue's offset range. `end` is the queue's end offset.
+    /// Returns the last message's store time, unless it has expired, and the queue's offset range. `end` is
+    /// the queue's end offset.
     ///
-    /// The topic statistics provide this without side effects. A pull is only the fallback for servers that do not serve them, such as the proxy, because the broker records how far `group` has pulled and POP may continue from there.
+    /// The topic statistics provide this without side effects. A pull is only the fallback for servers that
+    /// do not serve them, such as the proxy, because the broker records how far `group` has pulled and POP
+    /// may continue from there.
     async fn last_time(&self, group: &str, end: i64) -> Result<(Option<i64>, Range<i64>), OperationError> {
         let listed = match self.optional().call(&GetTopicStats { topic: self.topic }).await {
             Ok((stats, _)) => stats.unwrap_or_default().offset_table.0,
@@ -212,16 +226,19 @@ impl<'a> QueueOffsets<'a> {
         }
     }
 
-    /// Rewinds the pull offset that the broker has recorded for `group` to `offset`, or as close before it as possible.
+    /// Rewinds the pull offset that the broker has recorded for `group` to `offset`, or as close before it as
+    /// possible.
     ///
-    /// No request sets that offset directly. It is the next offset of the group's last pull, so this pulls the record before `offset`.
+    /// No request sets that offset directly. It is the next offset of the group's last pull, so this pulls
+    /// the record before `offset`.
     pub(crate) async fn rewind_pulls(&self, group: &str, offset: i64) -> Result<(), OperationError> {
         let mut step = 1_i64;
         loop {
             let from = offset.saturating_sub(step).max(-1);
             let pull = PullRequest::new(group.into(), self.topic.into(), self.broker, self.queue_id, from);
             let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
-            // Step further back if the record ends after `offset`, because it is a batch or follows a gap. A pull before the queue's start already yields the first offset.
+            // Step further back if the record ends after `offset`, because it is a batch or follows a gap. A
+            // pull before the queue's start already yields the first offset.
             if response.next_offset <= offset
                 || from < response.min_offset.max(0)
                 || status == PullStatus::OffsetReset
@@ -244,7 +261,8 @@ impl<'a> QueueOffsets<'a> {
         Ok((offset.map_err(unreadable)?.unwrap_or_default().max(0), version))
     }
 
-    /// Returns the offset range of the messages stored before `time_ms`. Finds its end by reading single messages: an exponential search from `near`, then a binary search.
+    /// Returns the offset range of the messages stored before `time_ms`. Finds its end by reading single
+    /// messages: an exponential search from `near`, then a binary search.
     fn stored_before(&self, time_ms: i64, near: i64) -> BoxFuture<'_, Result<Range<i64>, OperationError>> {
         boxed(async move {
             let mut low = 0;
@@ -272,7 +290,8 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// Returns the store time of the message at `offset` (`None` if out of range), and the queue's offset range.
+    /// Returns the store time of the message at `offset` (`None` if out of range), and the queue's offset
+    /// range.
     async fn store_time(
         &self,
         group: &str,
@@ -298,7 +317,8 @@ impl<'a> QueueOffsets<'a> {
         Ok((Some(stored_ms), queue))
     }
 
-    /// Warns that the search is inexact because the queue's messages cannot be read. Returns `error` instead if a retry may succeed.
+    /// Warns that the search is inexact because the queue's messages cannot be read. Returns `error` instead
+    /// if a retry may succeed.
     fn accept_inexact(&self, error: OperationError) -> Result<(), OperationError> {
         if may_pass(&error) {
             return Err(error);
@@ -311,7 +331,8 @@ impl<'a> QueueOffsets<'a> {
         Ok(())
     }
 
-    /// Calls `operation`, and also returns the version in the response. Behind a proxy, that is the broker's version.
+    /// Calls `operation`, and also returns the version in the response. Behind a proxy, that is the broker's
+    /// version.
     async fn call<O: Operation>(
         &self,
         operation: &O,

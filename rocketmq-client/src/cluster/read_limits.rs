@@ -20,10 +20,11 @@ use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 
 /// Limits the reads in flight at each broker. Cheap to clone.
 ///
-/// Each consumer group has its own limit, as it would with its own client. All other callers of a client share one limit.
+/// Each consumer group has its own limit, as it would with its own client. All other callers of a client
+/// share one limit.
 ///
-/// At most one read of a queue is in flight. So a queue whose reads get no response uses one permit, and not all permits
-/// of its broker.
+/// At most one read of a queue is in flight. So a queue whose reads get no response uses one permit, and not
+/// all permits of its broker.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadLimits {
     max: NonZeroUsize,
@@ -42,7 +43,9 @@ pub(crate) enum Exclusive {
     Read(MessageQueue),
     /// Exclusive because an earlier commit could overwrite a later one.
     Commit(MessageQueue),
-    /// A commit that may be the group's first to a topic. Queue 0 represents the topic. A broker that handles two of these concurrently confirms both but loses one (`ConsumerOffsetManager.commitOffset` in 4.9.7 and 5.5.0).
+    /// A commit that may be the group's first to a topic. Queue 0 represents the topic. A broker that handles
+    /// two of these concurrently confirms both but loses one (`ConsumerOffsetManager.commitOffset` in 4.9.7
+    /// and 5.5.0).
     FirstCommit(MessageQueue),
 }
 
@@ -110,7 +113,8 @@ impl ReadLimits {
         }
     }
 
-    /// Waits in FIFO order for a permit of `reader` at `peer`. The permit takes over `reservations`. Cancel safe.
+    /// Waits in FIFO order for a permit of `reader` at `peer`. The permit takes over `reservations`. Cancel
+    /// safe.
     pub(crate) async fn acquire(
         &self,
         peer: &Peer,
@@ -133,7 +137,8 @@ impl ReadLimits {
         ReadPermit { _reservations: reservations, _permit: None, broker: self.broker(peer, reader) }
     }
 
-    /// Completes once `peer` has not responded to any read of `reader` for [`MAX_SILENCE`], counted from `since` at the earliest. This times out a queued read only if the wait queue has stalled. Cancel safe.
+    /// Completes once `peer` has not responded to any read of `reader` for [`MAX_SILENCE`], counted from
+    /// `since` at the earliest. This times out a queued read only if the wait queue has stalled. Cancel safe.
     pub(crate) async fn silent(&self, peer: &Peer, reader: &Reader, since: Instant) {
         let broker = self.broker(peer, reader);
         let mut activity = broker.activity.subscribe();
@@ -145,7 +150,8 @@ impl ReadLimits {
                 continue;
             }
             if awaited > 0 {
-                // A read can consist of several requests, or be queued behind other responses. Let the next read to finish decide.
+                // A read can consist of several requests, or be queued behind other responses. Let the next
+                // read to finish decide.
                 activity.changed().await.expect("the broker has the sender");
             }
             if activity.borrow().answered_at == answered_at {

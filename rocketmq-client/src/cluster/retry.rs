@@ -66,7 +66,8 @@ impl<'a> BrokerRetry<'a> {
         &self.peer
     }
 
-    /// Whether the broker may have carried out a request so far. Also valid after the future of [`run`](Self::run) was dropped.
+    /// Whether the broker may have carried out a request so far. Also valid after the future of
+    /// [`run`](Self::run) was dropped.
     pub(crate) const fn certainty(&self) -> Certainty {
         self.certainty
     }
@@ -84,7 +85,8 @@ impl<'a> BrokerRetry<'a> {
         .await
     }
 
-    /// Calls `request` with the broker's address until it succeeds, fails permanently, or time runs out. The failure contains the last error and the combined certainty of all requests.
+    /// Calls `request` with the broker's address until it succeeds, fails permanently, or time runs out. The
+    /// failure contains the last error and the combined certainty of all requests.
     pub(crate) fn run<T, F>(
         &mut self,
         request: impl FnMut(Peer) -> F,
@@ -155,14 +157,16 @@ impl OperationError {
 }
 
 impl PeerFailure {
-    /// Whether the peer may have executed the operation despite the failure. This covers all of the operation's requests, while [`error`](Self::error) describes only the last.
+    /// Whether the peer may have executed the operation despite the failure. This covers all of the
+    /// operation's requests, while [`error`](Self::error) describes only the last.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         combined(self.earlier, certainty(self.error()))
     }
 }
 
-/// Options for a request that waits for admission until `deadline`, and for a dial for [`DIAL_WAIT_PER_RETRY`].
+/// Options for a request that waits for admission until `deadline`, and for a dial for
+/// [`DIAL_WAIT_PER_RETRY`].
 pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
     options.admission = Admission::Wait;
@@ -219,5 +223,6 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
 
 /// The backoff between an operation's requests.
 pub(crate) const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
-/// How long each request waits for a dial. It then fails unsent, so that [`BrokerRetry`] can check the route for a new address instead of waiting for an abandoned one.
+/// How long each request waits for a dial. It then fails unsent, so that [`BrokerRetry`] can check the route
+/// for a new address instead of waiting for an abandoned one.
 const DIAL_WAIT_PER_RETRY: Duration = Duration::from_millis(200);

@@ -1,6 +1,8 @@
 //! Checks that a broker would store a sent-back message in a queue that the group reads.
 //!
-//! The broker picks a random queue below the group's `retryQueueNums`, but never grows the retry topic to that number. With a value of 0 it stores nothing, not even a dead letter. It reports success in both cases.
+//! The broker picks a random queue below the group's `retryQueueNums`, but never grows the retry topic to
+//! that number. With a value of 0 it stores nothing, not even a dead letter. It reports success in both
+//! cases.
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, Transport};
@@ -31,7 +33,8 @@ pub(crate) enum SendBackSafety {
 }
 
 impl RetryQueues {
-    /// Reads the settings of `group`, whose name includes the namespace. The proxy and access control may refuse the request.
+    /// Reads the settings of `group`, whose name includes the namespace. The proxy and access control may
+    /// refuse the request.
     pub(crate) fn read<'a>(
         transport: &'a Transport,
         peer: &'a Peer,
@@ -53,8 +56,8 @@ impl RetryQueues {
         })
     }
 
-    /// `readable` is the number of queues of the retry topic. It is `None` where they do not matter: for a dead letter, and for a topic
-    /// that the send-back will create.
+    /// `readable` is the number of queues of the retry topic. It is `None` where they do not matter: for a
+    /// dead letter, and for a topic that the send-back will create.
     pub(crate) const fn safety(self, readable: Option<i32>) -> SendBackSafety {
         match (self.configured, readable) {
             (Some(..=0), _) | (_, Some(..=0)) => SendBackSafety::Unsafe,

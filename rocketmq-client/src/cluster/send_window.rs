@@ -1,6 +1,9 @@
-//! An adaptive limit on the bytes in flight to brokers, similar to a congestion window. It paces `submit` and the consumers' per-message requests. Callers pass in the current time.
+//! An adaptive limit on the bytes in flight to brokers, similar to a congestion window. It paces `submit` and
+//! the consumers' per-message requests. Callers pass in the current time.
 //!
-//! The window's size is an initial size plus the bytes that brokers confirmed during the last quarter of a timeout. A full window therefore doubles with each round trip until messages wait for about a quarter of their timeout, and shrinks again when idle.
+//! The window's size is an initial size plus the bytes that brokers confirmed during the last quarter of a
+//! timeout. A full window therefore doubles with each round trip until messages wait for about a quarter of
+//! their timeout, and shrinks again when idle.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,7 +50,8 @@ impl SendWindow {
         }
     }
 
-    /// Checks that `bytes` fit and that no other caller is ahead. An empty window accepts a message of any size. The error is the wait queue to join.
+    /// Checks that `bytes` fit and that no other caller is ahead. An empty window accepts a message of any
+    /// size. The error is the wait queue to join.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -61,7 +65,9 @@ impl SendWindow {
         if has_room && is_next(turn, &self.line) { Ok(()) } else { Err(Arc::clone(&self.line)) }
     }
 
-    /// The size at which a batch should be closed, once the window has been full. If a full window were sent as one request, only one broker would work at a time, and none during the round trip. A backlog might then never drain.
+    /// The size at which a batch should be closed, once the window has been full. If a full window were sent
+    /// as one request, only one broker would work at a time, and none during the round trip. A backlog might
+    /// then never drain.
     #[inline]
     pub(crate) fn max_request(&self) -> Option<usize> {
         if self.was_full { Some(self.size / MIN_REQUESTS) } else { None }
@@ -71,7 +77,8 @@ impl SendWindow {
         self.unfinished += bytes as usize;
     }
 
-    /// Releases the bytes of finished messages. If a broker confirmed them, `request_time` is the request's duration, and the window grows.
+    /// Releases the bytes of finished messages. If a broker confirmed them, `request_time` is the request's
+    /// duration, and the window grows.
     pub(crate) fn remove(&mut self, bytes: usize, request_time: Option<Duration>, now: Instant) {
         self.unfinished -= bytes;
         if self.unfinished == 0 && Arc::strong_count(&self.line) == 1 {
@@ -108,7 +115,8 @@ impl SendWindow {
     }
 }
 
-/// Whether a caller with this `turn` can proceed without overtaking a waiter. Each waiter holds a clone of `line`.
+/// Whether a caller with this `turn` can proceed without overtaking a waiter. Each waiter holds a clone of
+/// `line`.
 #[inline]
 pub(crate) fn is_next(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -> bool {
     Arc::strong_count(line) == 1 || is_first(turn, line)
@@ -118,9 +126,11 @@ pub(crate) fn is_first(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -
     turn.is_some_and(|turn| Arc::ptr_eq(OwnedMutexGuard::mutex(turn), line))
 }
 
-/// The initial size of a window for each second of the timeout. A link of 100 kB/s sends that much in a third of the timeout.
+/// The initial size of a window for each second of the timeout. A link of 100 kB/s sends that much in a third
+/// of the timeout.
 const INITIAL_BYTES_PER_SECOND: f64 = 32_768.0;
-/// The number of steps in which confirmations expire. With a few large steps, a full window would accept nothing after each step, and leave the brokers idle.
+/// The number of steps in which confirmations expire. With a few large steps, a full window would accept
+/// nothing after each step, and leave the brokers idle.
 const PERIODS: u32 = 16;
 /// The number of requests over which a full window is spread, to keep all brokers busy.
 const MIN_REQUESTS: usize = 8;

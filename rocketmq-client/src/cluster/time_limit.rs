@@ -1,6 +1,8 @@
 //! Time limits for application calls and for the client's background requests.
 //!
-//! A timeout that the application sets covers its whole call. The client's own limit only guards against an unresponsive peer: each request gets the full limit, and keeps waiting as long as its connection delivers earlier responses.
+//! A timeout that the application sets covers its whole call. The client's own limit only guards against an
+//! unresponsive peer: each request gets the full limit, and keeps waiting as long as its connection delivers
+//! earlier responses.
 
 use std::time::Duration;
 
@@ -11,7 +13,8 @@ use rocketmq_transport::{Admission, CallOptions, ExpiryPolicy, RequestDeadline};
 pub(crate) enum TimeLimit {
     /// One timeout covers all requests.
     Call(Duration),
-    /// Each request waits until its peer has been silent for [`MAX_SILENCE`]. Failed requests are retried only within that duration from the operation's start.
+    /// Each request waits until its peer has been silent for [`MAX_SILENCE`]. Failed requests are retried
+    /// only within that duration from the operation's start.
     Silence,
 }
 

@@ -1,4 +1,5 @@
-//! Values that can be written in several forms. Unlike serde's untagged enums, they keep the error of the form that was used.
+//! Values that can be written in several forms. Unlike serde's untagged enums, they keep the error of the
+//! form that was used.
 
 use std::{fmt, marker::PhantomData};
 

@@ -49,7 +49,8 @@ names!(CompressionFormat: "zlib" => Zlib, "lz4" => Lz4);
 #[cfg(feature = "embedded-broker")]
 names!(AutoCreateTopics: "on" => On, "off" => Off);
 
-/// Accepts `earliest`, `latest`, an offset such as `offset:42`, or a time with its zone such as `2026-05-01T12:00:00Z` or `2026-05-01 20:00:00+08:00`.
+/// Accepts `earliest`, `latest`, an offset such as `offset:42`, or a time with its zone such as
+/// `2026-05-01T12:00:00Z` or `2026-05-01 20:00:00+08:00`.
 impl FromStr for QueuePosition {
     type Err = ParseSettingError;
 

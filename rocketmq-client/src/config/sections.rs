@@ -1,4 +1,5 @@
-//! The sections of a configuration file, one for each builder. Each key is applied by the builder's public setter.
+//! The sections of a configuration file, one for each builder. Each key is applied by the builder's public
+//! setter.
 
 use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
@@ -53,7 +54,8 @@ pub struct ClientConfig {
     /// `json` or `binary`. See [`ClientBuilder::header_encoding`].
     #[serde(deserialize_with = "values::text")]
     pub header_encoding: Option<HeaderEncoding>,
-    /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See [`ClientBuilder::signer`].
+    /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See
+    /// [`ClientBuilder::signer`].
     #[serde(deserialize_with = "values::credentials")]
     pub credentials: Option<AclSigner>,
     /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate`
@@ -69,8 +71,8 @@ pub struct ClientConfig {
     pub trace_topic: Option<String>,
     /// The maximum number of in-flight offset reads per broker. See [`ClientBuilder::max_reads_per_broker`].
     pub max_reads_per_broker: Option<NonZeroUsize>,
-    /// A table with the limits and timeouts of connections; it replaces the builder's whole `TransportConfig`. See
-    /// [`ClientBuilder::transport`].
+    /// A table with the limits and timeouts of connections; it replaces the builder's whole
+    /// `TransportConfig`. See [`ClientBuilder::transport`].
     #[serde(deserialize_with = "values::transport")]
     pub transport: Option<TransportConfig>,
 }
@@ -130,7 +132,8 @@ pub struct ProducerConfig {
     /// The maximum body size. See [`ProducerBuilder::max_message_size`].
     #[serde(deserialize_with = "values::size")]
     pub max_message_size: Option<usize>,
-    /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See [`ProducerBuilder::max_in_flight`].
+    /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See
+    /// [`ProducerBuilder::max_in_flight`].
     #[serde(deserialize_with = "values::limit")]
     pub max_in_flight: Option<Limit>,
     /// `true`, a format (`zlib` by default, `lz4`, or `zstd` with the `zstd` feature), or a table with
@@ -138,18 +141,19 @@ pub struct ProducerConfig {
     /// it is. Go and Python consumers read only zlib.
     #[serde(deserialize_with = "values::compression")]
     pub compression: Option<Compression>,
-    /// `true`, or a table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
-    /// `false` leaves the builder as it is.
+    /// `true`, or a table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See
+    /// [`ProducerBuilder::auto_batch`]. `false` leaves the builder as it is.
     #[serde(deserialize_with = "values::auto_batch")]
     pub auto_batch: Option<AutoBatch>,
-    /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See [`ProducerBuilder::max_submitted`].
+    /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See
+    /// [`ProducerBuilder::max_submitted`].
     #[serde(deserialize_with = "values::limit")]
     pub max_submitted: Option<Limit>,
     /// Send time-based delays in the form that hosted 4.x services expect. See
     /// [`ProducerBuilder::start_deliver_time`]. `false` leaves the builder as it is.
     pub start_deliver_time: bool,
-    /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or `jump-hash`.
-    /// See [`ProducerBuilder::queue_selector`].
+    /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or
+    /// `jump-hash`. See [`ProducerBuilder::queue_selector`].
     #[serde(deserialize_with = "values::text")]
     pub queue_selector: Option<QueueSelector>,
 }
@@ -176,7 +180,8 @@ impl ProducerBuilder {
     }
 }
 
-/// Defines the section of a consumer: its own keys, and those that all consumers have. serde's `flatten` would accept unknown keys.
+/// Defines the section of a consumer: its own keys, and those that all consumers have. serde's `flatten`
+/// would accept unknown keys.
 macro_rules! consumer_config {
     ($(#[$doc:meta])* $config:ident for $builder:ident { $($own:tt)* }) => {
         $(#[$doc])*
@@ -227,7 +232,8 @@ macro_rules! consumer_config {
 }
 
 consumer_config!(
-    /// The settings of a [`PopConsumer`](crate::PopConsumer) in a configuration file, for [`PopConsumerBuilder::config`].
+    /// The settings of a [`PopConsumer`](crate::PopConsumer) in a configuration file, for
+    /// [`PopConsumerBuilder::config`].
     ConsumerConfig for PopConsumerBuilder {
         /// Where a new group begins: `earliest` or `latest`. See [`PopConsumerBuilder::start`].
         #[serde(deserialize_with = "values::text")]
@@ -277,10 +283,11 @@ impl PopConsumerBuilder {
 }
 
 consumer_config!(
-    /// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for [`PullConsumerBuilder::config`].
+    /// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for
+    /// [`PullConsumerBuilder::config`].
     PullConsumerConfig for PullConsumerBuilder {
-        /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See
-        /// [`PullConsumerBuilder::start`].
+        /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or
+        /// `2026-05-01T12:00:00Z`. See [`PullConsumerBuilder::start`].
         #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
         /// What to do if the next offset is out of range: `earliest`, `latest` or `fail`. See
@@ -331,14 +338,15 @@ impl PullConsumerBuilder {
 }
 
 consumer_config!(
-    /// The settings of a [`GroupConsumer`](crate::GroupConsumer) in a configuration file, for [`GroupConsumerBuilder::config`].
+    /// The settings of a [`GroupConsumer`](crate::GroupConsumer) in a configuration file, for
+    /// [`GroupConsumerBuilder::config`].
     GroupConsumerConfig for GroupConsumerBuilder {
-        /// A topic, a list of topics, or a table of topics with their filters, such as `{"orders": "paid", "refunds": "*"}`.
-        /// See [`GroupConsumerBuilder::subscribe`].
+        /// A topic, a list of topics, or a table of topics with their filters, such as
+        /// `{"orders": "paid", "refunds": "*"}`. See [`GroupConsumerBuilder::subscribe`].
         #[serde(deserialize_with = "values::subscriptions")]
         pub subscribe: BTreeMap<String, MessageFilter>,
-        /// Where a queue without an offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`.
-        /// See [`GroupConsumerBuilder::start`].
+        /// Where a queue without an offset begins: `earliest`, `latest`, `offset:42` or
+        /// `2026-05-01T12:00:00Z`. See [`GroupConsumerBuilder::start`].
         #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
         /// How the members divide the queues: `average`, `circular` or `consistent-hash`.
@@ -351,8 +359,8 @@ consumer_config!(
         /// Process messages with the same sharding key in order; `ordered` takes precedence. See
         /// [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
         pub ordered_by_key: bool,
-        /// Receive all messages, and keep the offsets in the file with this path. See [`GroupConsumerBuilder::broadcast`].
-        /// `false` and `off` leave the builder as it is.
+        /// Receive all messages, and keep the offsets in the file with this path. See
+        /// [`GroupConsumerBuilder::broadcast`]. `false` and `off` leave the builder as it is.
         #[serde(deserialize_with = "values::file")]
         pub broadcast: Option<PathBuf>,
         /// The maximum number of delivery attempts per message. See [`GroupConsumerBuilder::max_attempts`].
@@ -361,7 +369,8 @@ consumer_config!(
         /// [`GroupConsumerBuilder::retry_delay`].
         #[serde(deserialize_with = "values::duration")]
         pub retry_delay: Option<Duration>,
-        /// The backoff after failures, as a list such as `["1s", "1m"]`. See [`GroupConsumerBuilder::retry_delays`].
+        /// The backoff after failures, as a list such as `["1s", "1m"]`. See
+        /// [`GroupConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
         /// How long a handler may take. See [`GroupConsumerBuilder::process_timeout`].
@@ -378,7 +387,8 @@ consumer_config!(
         /// How often offsets are committed. See [`GroupConsumerBuilder::commit_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub commit_interval: Option<Duration>,
-        /// How far a queue is read beyond its lowest unfinished offset. See [`GroupConsumerBuilder::max_span`].
+        /// How far a queue is read beyond its lowest unfinished offset. See
+        /// [`GroupConsumerBuilder::max_span`].
         pub max_span: Option<u32>,
         /// The maximum number of in-flight pulls per queue. See
         /// [`GroupConsumerBuilder::max_pulls_per_queue`].

@@ -58,7 +58,8 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     /// Waits for the next message.
     fn receive(&self) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send;
 
-    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in
+    /// total.
     fn receive_batch(
         &self,
         max: NonZeroUsize,
@@ -74,7 +75,8 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     /// Returns a stream of messages, which ends when the consumer is closed.
     fn messages(&self) -> impl Stream<Item = Result<Self::Delivery, ReceiveError>> + Send + Unpin + 'static;
 
-    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency`
+    /// handlers run at a time.
     fn run<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -84,11 +86,19 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static;
 
-    /// Like [`run`](Self::run), but passes batches of up to `max` messages to the handler. Each batch waits up to `wait` to fill.
+    /// Like [`run`](Self::run), but passes batches of up to `max` messages to the handler. Each batch waits
+    /// up to `wait` to fill.
     ///
-    /// A message is moved to the dead-letter queue only if it failed on its own, or the handler [reported it](HandlerError::for_messages). A failed batch is therefore bisected: `process` is called for each half until the bad messages are isolated. This uses up no attempts, and takes about 14 extra calls for one bad message in 100. Because `process` can see a message several times, a failed call should leave no side effects.
+    /// A message is moved to the dead-letter queue only if it failed on its own, or the handler [reported
+    /// it](HandlerError::for_messages). A failed batch is therefore bisected: `process` is called for each
+    /// half until the bad messages are isolated. This uses up no attempts, and takes about 14 extra calls for
+    /// one bad message in 100. Because `process` can see a message several times, a failed call should leave
+    /// no side effects.
     ///
-    /// If all these calls fail, the consumer assumes an outage. It retries the batch as a whole, and bisects only one batch every 5 s until a call succeeds. A batch that fails with [`HandlerError::retry_after`] is also retried as a whole. Messages that would become dead letters are still tried individually, 0.1 s apart during an outage.
+    /// If all these calls fail, the consumer assumes an outage. It retries the batch as a whole, and bisects
+    /// only one batch every 5 s until a call succeeds. A batch that fails with [`HandlerError::retry_after`]
+    /// is also retried as a whole. Messages that would become dead letters are still tried individually,
+    /// 0.1 s apart during an outage.
     ///
     /// In an ordered consumer, the messages after a failed one wait for it.
     ///
@@ -106,7 +116,8 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
 
     /// Spawns a task that calls [`run`](Self::run) until the consumer is closed.
     ///
-    /// The task holds a clone of the consumer, so dropping your handles does not stop it. Call [`shutdown`](Self::shutdown), [`close`](Self::close) or [`Client::shutdown`](crate::Client::shutdown).
+    /// The task holds a clone of the consumer, so dropping your handles does not stop it. Call
+    /// [`shutdown`](Self::shutdown), [`close`](Self::close) or [`Client::shutdown`](crate::Client::shutdown).
     ///
     /// # Panics
     ///
@@ -144,21 +155,28 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         RunHandle::spawn(async move { consumer.run_batches(concurrency, max, wait, process).await })
     }
 
-    /// Limits how many messages this consumer delivers per second, across all `run` and `receive` calls. `None` removes the limit.
+    /// Limits how many messages this consumer delivers per second, across all `run` and `receive` calls.
+    /// `None` removes the limit.
     ///
-    /// Deliveries are spaced evenly, and retries count toward the limit. Throttled messages wait in the buffer, so the wait does not count against the `process_timeout`. A [`PopConsumer`] buffers only as many messages as it can deliver in a quarter of the invisible time.
+    /// Deliveries are spaced evenly, and retries count toward the limit. Throttled messages wait in the
+    /// buffer, so the wait does not count against the `process_timeout`. A [`PopConsumer`] buffers only as
+    /// many messages as it can deliver in a quarter of the invisible time.
     ///
-    /// Two kinds of message are delivered without waiting. Later messages are delayed by up to 10 s to compensate.
+    /// Two kinds of message are delivered without waiting. Later messages are delayed by up to 10 s to
+    /// compensate.
     ///
-    /// - Messages that join a batch after its first message. At a rate of 50, a batch holds at most 50 messages.
-    /// - Messages that a [`GroupConsumer`] must finish before a hand-over, because later messages have overtaken them.
+    /// - Messages that join a batch after its first message. At a rate of 50, a batch holds at most 50
+    ///   messages.
+    /// - Messages that a [`GroupConsumer`] must finish before a hand-over, because later messages have
+    ///   overtaken them.
     ///
     /// The extra handler calls that bisect a failed batch do not count.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>);
 
     /// Overrides the `concurrency` of all current and future `run` and `run_batches` calls on this consumer.
     ///
-    /// Lowering the limit cancels no handler. New handlers start once the number of running handlers is below the limit.
+    /// Lowering the limit cancels no handler. New handlers start once the number of running handlers is below
+    /// the limit.
     #[doc(alias = "updateCorePoolSize")]
     fn set_concurrency(&self, concurrency: NonZeroUsize);
 
@@ -223,7 +241,8 @@ macro_rules! implement {
                 MessageConsumer::spawn(self, concurrency, process)
             }
 
-            /// Starts [`run_batches`](Self::run_batches) in a task of its own: see [`MessageConsumer::spawn`].
+            /// Starts [`run_batches`](Self::run_batches) in a task of its own: see
+            /// [`MessageConsumer::spawn`].
             ///
             /// # Panics
             ///
@@ -247,7 +266,8 @@ macro_rules! implement {
                 self.source().set_max_rate(per_second);
             }
 
-            /// Changes how many handlers each `run` call executes at a time. See [`MessageConsumer::set_concurrency`].
+            /// Changes how many handlers each `run` call executes at a time. See
+            /// [`MessageConsumer::set_concurrency`].
             pub fn set_concurrency(&self, concurrency: NonZeroUsize) {
                 self.source().deliveries().concurrency.set(concurrency);
             }

@@ -1,4 +1,5 @@
-//! Takes a message from the buffer to its outcome, for all kinds of consumer. To *settle* a message is to ack, retry or dead-letter it.
+//! Takes a message from the buffer to its outcome, for all kinds of consumer. To *settle* a message is to
+//! ack, retry or dead-letter it.
 //!
 //! An engine (`fetch/` or `pop/`) fills the buffer. It hands messages out as a
 //! [`DeliverySource`](receive::DeliverySource), and settles those of handlers as a
@@ -7,11 +8,14 @@
 //!
 //! # The life of a message
 //!
-//! 1. [`receive`] takes the message from the buffer, alone or for a batch. While a batch waits to fill, its messages are stored in [`waiting_batches`], where a shutdown can reclaim them. [`unreadable`] reports messages that cannot be decoded.
+//! 1. [`receive`] takes the message from the buffer, alone or for a batch. While a batch waits to fill, its
+//!    messages are stored in [`waiting_batches`], where a shutdown can reclaim them. [`unreadable`] reports
+//!    messages that cannot be decoded.
 //! 2. Either the application gets the message, directly or through a [`message_stream`], and [`held`] counts
 //!    it until it is settled. Or [`run`] has one of its [`workers`] call a [`handler`], as soon as
 //!    [`concurrency`] allows.
-//! 3. The engine acks the message, or [`retry`] turns it into a retry or a dead letter. [`lost_acks`] warns if the runtime shuts down before the broker has confirmed the ack.
+//! 3. The engine acks the message, or [`retry`] turns it into a retry or a dead letter. [`lost_acks`] warns
+//!    if the runtime shuts down before the broker has confirmed the ack.
 
 mod batch_collector;
 mod concurrency;

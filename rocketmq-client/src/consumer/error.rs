@@ -14,19 +14,27 @@ use crate::{
     protocol::status::{GROUP_IS_OFF, POP_IS_OFF, is_rejection},
 };
 
-/// An error that keeps a consumer from receiving messages. Its `Display` output includes the causes, so `source` returns `None`.
+/// An error that keeps a consumer from receiving messages. Its `Display` output includes the causes, so
+/// `source` returns `None`.
 ///
-/// [`receive`](crate::MessageConsumer::receive) and [`run`](crate::MessageConsumer::run) return only [permanent](Self::is_permanent) errors. Transient errors appear in the log and the [status](crate::ConsumerStatus), and `start` returns them if they persist. In either case the consumer keeps running, and a later call can succeed. A broker's refusal is returned only if all the consumer's brokers refuse.
+/// [`receive`](crate::MessageConsumer::receive) and [`run`](crate::MessageConsumer::run) return only
+/// [permanent](Self::is_permanent) errors. Transient errors appear in the log and the
+/// [status](crate::ConsumerStatus), and `start` returns them if they persist. In either case the consumer
+/// keeps running, and a later call can succeed. A broker's refusal is returned only if all the consumer's
+/// brokers refuse.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
-    /// A broker refuses to deliver messages, for example because the user lacks a permission, the filter is invalid, or the broker is [too old](OperationError::Unsupported). Also covers TLS handshake failures that require changing a certificate or a setting.
+    /// A broker refuses to deliver messages, for example because the user lacks a permission, the filter is
+    /// invalid, or the broker is [too old](OperationError::Unsupported). Also covers TLS handshake failures
+    /// that require changing a certificate or a setting.
     #[error("{}{}", .0, hint(.0))]
     Refused(OperationError),
     /// The topic's route lookup failed.
     #[error("{0}")]
     Route(RouteError),
-    /// A [`PullConsumer`](crate::PullConsumer) cannot determine where a queue begins, for example because the queue does not exist.
+    /// A [`PullConsumer`](crate::PullConsumer) cannot determine where a queue begins, for example because the
+    /// queue does not exist.
     #[error("{queue} cannot be received: {error}")]
     Position {
         /// The queue.
@@ -34,7 +42,9 @@ pub enum ReceiveError {
         /// Why its position is not known.
         error: OffsetError,
     },
-    /// The next offset of a [`PullConsumer`](crate::PullConsumer) is out of range, and the consumer is configured with [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The queue delivers no more messages until a seek.
+    /// The next offset of a [`PullConsumer`](crate::PullConsumer) is out of range, and the consumer is
+    /// configured with [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The queue delivers no more
+    /// messages until a seek.
     #[error("{queue} has no offset {offset}: it has {earliest} to {latest}")]
     InvalidOffset {
         /// The queue.
@@ -49,7 +59,8 @@ pub enum ReceiveError {
     /// The consumer was shut down.
     #[error("the consumer was shut down")]
     Closed,
-    /// A broker is temporarily unavailable: it is unreachable, unresponsive or busy, or an operator has disabled reading.
+    /// A broker is temporarily unavailable: it is unreachable, unresponsive or busy, or an operator has
+    /// disabled reading.
     #[error("broker {}: {error}{}", Excerpt::name(broker), hint(error))]
     #[non_exhaustive]
     Unavailable {
@@ -81,7 +92,8 @@ pub enum ReceiveError {
         /// The address of the proxy.
         peer: Peer,
     },
-    /// The consumer group does not exist at a broker: the broker accepts the heartbeat of a [`GroupConsumer`](crate::GroupConsumer), but does not list it as a member.
+    /// The consumer group does not exist at a broker: the broker accepts the heartbeat of a
+    /// [`GroupConsumer`](crate::GroupConsumer), but does not list it as a member.
     #[error(
         "broker {}: the consumer group {group} does not exist, and is not created automatically",
         Excerpt::name(broker)
@@ -93,7 +105,8 @@ pub enum ReceiveError {
         /// The name of the group.
         group: Arc<str>,
     },
-    /// A queue of a [`GroupConsumer`](crate::GroupConsumer) is waiting for an application hook that has failed, or has been running for 3 s. Other queues are not affected.
+    /// A queue of a [`GroupConsumer`](crate::GroupConsumer) is waiting for an application hook that has
+    /// failed, or has been running for 3 s. Other queues are not affected.
     #[error("{queue} waits for {hook}: {reason}")]
     #[non_exhaustive]
     Hook {
@@ -126,9 +139,12 @@ impl ReceiveError {
         }
     }
 
-    /// Returns whether the error will persist until someone intervenes: the cluster rejects the consumer's credentials, filter or type, or a topic, group, queue or offset does not exist. [`Closed`](Self::Closed) is permanent too.
+    /// Returns whether the error will persist until someone intervenes: the cluster rejects the consumer's
+    /// credentials, filter or type, or a topic, group, queue or offset does not exist.
+    /// [`Closed`](Self::Closed) is permanent too.
     ///
-    /// Outages are not permanent. Neither is a broker, topic or group for which an operator has turned off reading.
+    /// Outages are not permanent. Neither is a broker, topic or group for which an operator has turned off
+    /// reading.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self {
@@ -178,7 +194,8 @@ impl ReceiveError {
         }
     }
 
-    /// Returns whether the broker may have executed the failed request. Messages in a lost response are redelivered.
+    /// Returns whether the broker may have executed the failed request. Messages in a lost response are
+    /// redelivered.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
@@ -253,7 +270,8 @@ impl SettleError {
         &self.error
     }
 
-    /// Returns whether the broker may have executed the operation. If it did not, the message is redelivered: for a [`PopConsumer`](crate::PopConsumer), after its invisible time.
+    /// Returns whether the broker may have executed the operation. If it did not, the message is redelivered:
+    /// for a [`PopConsumer`](crate::PopConsumer), after its invisible time.
     #[must_use]
     pub const fn certainty(&self) -> Certainty {
         self.certainty

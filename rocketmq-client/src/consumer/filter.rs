@@ -17,11 +17,15 @@ pub enum MessageFilter {
     Tags(Vec<String>),
     /// Messages whose properties match an SQL92 expression, such as `colour = 'red' AND weight > 5.0`.
     ///
-    /// A property is parsed as the type of the number that it is compared with, so `weight > 5` skips a weight of `7.5`. If brokers cannot parse the expression, [`receive`](crate::MessageConsumer::receive) fails.
+    /// A property is parsed as the type of the number that it is compared with, so `weight > 5` skips a
+    /// weight of `7.5`. If brokers cannot parse the expression, [`receive`](crate::MessageConsumer::receive)
+    /// fails.
     Sql(String),
     /// A tag expression in the syntax of Java's `subscribe`, such as `TagA||TagB`.
     ///
-    /// The string is sent to brokers unchanged, which matters because `mqadmin consumerStatus` compares it across a group's members. `*` and the empty string match all messages. Any other expression must contain a tag other than `*`, because it would otherwise match nothing.
+    /// The string is sent to brokers unchanged, which matters because `mqadmin consumerStatus` compares it
+    /// across a group's members. `*` and the empty string match all messages. Any other expression must
+    /// contain a tag other than `*`, because it would otherwise match nothing.
     TagExpression(String),
 }
 
@@ -31,7 +35,8 @@ impl MessageFilter {
         Self::Tags(tags.into_iter().map(Into::into).collect())
     }
 
-    /// Whether brokers will interpret the filter as intended. They treat an empty expression and `*` as matching all messages.
+    /// Whether brokers will interpret the filter as intended. They treat an empty expression and `*` as
+    /// matching all messages.
     pub(crate) fn is_valid(&self) -> bool {
         let is_tag = |tag: &String| tag != "*" && tags_of(tag).eq([tag]);
         match self {

@@ -1,14 +1,19 @@
 //! [`GroupConsumer`], which shares the queues of its topics with the other members of its consumer group.
 //!
-//! This module decides which queues a member owns. The `fetch` module pulls, delivers and commits their messages.
+//! This module decides which queues a member owns. The `fetch` module pulls, delivers and commits their
+//! messages.
 //!
 //! # Parts
 //!
-//! - `Member` (`member.rs`, `builder.rs`) holds the id, the settings and the fetcher. The handles and all tasks share it through an `Arc`.
-//! - The main task (`rebalance.rs`, `allocation.rs`) calculates the member's *share*: the queues that it should own. The handles start this task, and it exits after the close. It owns the next three kinds of task.
+//! - `Member` (`member.rs`, `builder.rs`) holds the id, the settings and the fetcher. The handles and all
+//!   tasks share it through an `Arc`.
+//! - The main task (`rebalance.rs`, `allocation.rs`) calculates the member's *share*: the queues that it
+//!   should own. The handles start this task, and it exits after the close. It owns the next three kinds of
+//!   task.
 //! - One task per topic reports the route (`routes.rs`).
 //! - One task per server registers the member and reports the member list (`membership.rs`).
-//! - One task per broker acquires and releases queues (`assignment.rs`). It owns the `fetch` tasks that pull and commit.
+//! - One task per broker acquires and releases queues (`assignment.rs`). It owns the `fetch` tasks that pull
+//!   and commit.
 //! - `optional.rs` tracks, for `Member`, the requests that a member can work without.
 //! - `operators.rs` handles the operator requests that brokers forward to the client.
 //!
@@ -18,10 +23,11 @@
 //! 2. The broker's task waits for the queue's lock, which the previous owner releases after its last commit.
 //! 3. The queue is pulled from the committed offset, and the message waits in the buffer.
 //! 4. The application gets it as a [`GroupDelivery`] (`delivery.rs`), or in a handler of `run`.
-//! 5. An ack finishes the message, and a later commit moves the offset past it. A failed message goes through the retry topic, or is retried in place.
+//! 5. An ack finishes the message, and a later commit moves the offset past it. A failed message goes through
+//!    the retry topic, or is retried in place.
 //!
-//! When the queue leaves the share, the member stops pulling, finishes the messages in progress, commits and unlocks, in this order. A member
-//! that closes does so for all its queues, and then leaves the group.
+//! When the queue leaves the share, the member stops pulling, finishes the messages in progress, commits and
+//! unlocks, in this order. A member that closes does so for all its queues, and then leaves the group.
 
 mod allocation;
 mod assignment;
@@ -79,15 +85,24 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// A consumer that shares the queues of its topics with the other members of its consumer group. This is the default choice for receiving messages.
+/// A consumer that shares the queues of its topics with the other members of its consumer group. This is the
+/// default choice for receiving messages.
 ///
-/// Each queue is owned by one member, and the group rebalances when members join or leave. The other members may be Java or Go push consumers. It works with brokers of version 4.9 or later, and behind the proxy.
+/// Each queue is owned by one member, and the group rebalances when members join or leave. The other members
+/// may be Java or Go push consumers. It works with brokers of version 4.9 or later, and behind the proxy.
 ///
-/// Create it with [`Client::group_consumer`](crate::Client::group_consumer). Then either pass a handler to [`run`](Self::run) or [`spawn`](Self::spawn), or call [`receive`](Self::receive) and *settle* each [`GroupDelivery`] yourself: acknowledge it, retry it, or move it to the dead-letter queue.
+/// Create it with [`Client::group_consumer`](crate::Client::group_consumer). Then either pass a handler to
+/// [`run`](Self::run) or [`spawn`](Self::spawn), or call [`receive`](Self::receive) and *settle* each
+/// [`GroupDelivery`] yourself: acknowledge it, retry it, or move it to the dead-letter queue.
 ///
-/// Delivery is at-least-once: a queue's committed offset never moves past its first unfinished message. When a rebalance moves a queue between two `GroupConsumer`s, the old owner finishes its messages and commits before the new owner starts reading. This *hand-over* causes no duplicates if it completes within the [`GroupConsumerBuilder::handover_timeout`].
+/// Delivery is at-least-once: a queue's committed offset never moves past its first unfinished message. When
+/// a rebalance moves a queue between two `GroupConsumer`s, the old owner finishes its messages and commits
+/// before the new owner starts reading. This *hand-over* causes no duplicates if it completes within the
+/// [`GroupConsumerBuilder::handover_timeout`].
 ///
-/// The handle is cheap to clone. Dropping the last clone [closes](Self::close) the consumer in the background. Before the process exits, await [`shutdown`](Self::shutdown), so that the last offsets are committed.
+/// The handle is cheap to clone. Dropping the last clone [closes](Self::close) the consumer in the
+/// background. Before the process exits, await [`shutdown`](Self::shutdown), so that the last offsets are
+/// committed.
 ///
 /// # Examples
 ///
@@ -115,19 +130,23 @@ use crate::{
 #[doc(alias("DefaultMQPushConsumer", "PushConsumer"))]
 pub struct GroupConsumer(Arc<GroupConsumerState>);
 
-/// The state that the handles share. No task holds it, so its `Drop` closes the member when the last handle is dropped.
+/// The state that the handles share. No task holds it, so its `Drop` closes the member when the last handle
+/// is dropped.
 struct GroupConsumerState {
     member: Arc<Member>,
 }
 
 impl GroupConsumerBuilder {
-    /// Validates the settings and creates the consumer. The consumer joins its group at [`GroupConsumer::start`], or when it is first asked for a message.
+    /// Validates the settings and creates the consumer. The consumer joins its group at
+    /// [`GroupConsumer::start`], or when it is first asked for a message.
     ///
     /// # Errors
     ///
     /// - The error for the first invalid setting.
-    /// - [`BuildError::GroupMemberExists`] if another consumer of the same group is still running in this client.
-    /// - [`BuildError::OffsetFile`] if the [`broadcast`](Self::broadcast) file cannot be used. This call reads and writes that file on the calling thread.
+    /// - [`BuildError::GroupMemberExists`] if another consumer of the same group is still running in this
+    ///   client.
+    /// - [`BuildError::OffsetFile`] if the [`broadcast`](Self::broadcast) file cannot be used. This call
+    ///   reads and writes that file on the calling thread.
     pub fn build(self) -> Result<GroupConsumer, BuildError> {
         let member = Arc::new(Member::new(self)?);
         let client = &member.client;
@@ -138,13 +157,16 @@ impl GroupConsumerBuilder {
 }
 
 impl GroupConsumer {
-    /// Joins the group, and waits until each queue assigned to this member either has a start position or is still locked by its previous owner.
+    /// Joins the group, and waits until each queue assigned to this member either has a start position or is
+    /// still locked by its previous owner.
     ///
     /// The call is optional: the first [`receive`](Self::receive) joins as well.
     ///
     /// # Errors
     ///
-    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a missing topic. Slow servers do not cause an error.
+    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they
+    /// persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a
+    /// missing topic. Slow servers do not cause an error.
     ///
     /// The consumer remains usable after an error, and `start` can be called again.
     ///
@@ -160,12 +182,14 @@ impl GroupConsumer {
                 let is_divided = *division.borrow_and_update();
                 member.fetcher.monitor().ready().await?;
                 if is_divided {
-                    // A new group must store its start position even in a topic where this member owns no queue. Errors are ignored here, because the queues' owners report them.
+                    // A new group must store its start position even in a topic where this member owns no
+                    // queue. Errors are ignored here, because the queues' owners report them.
                     join_all(member.subscribed().map(|topic| topic.start.decide())).await;
                     member.fetcher.monitor().started();
                     return Ok(());
                 }
-                // All brokers have responded, but their member lists may stay incomplete, so this wait needs a limit.
+                // All brokers have responded, but their member lists may stay incomplete, so this wait needs
+                // a limit.
                 let waited = listed_at.get_or_insert_with(Instant::now).elapsed();
                 if waited >= 2 * START_TIMEOUT && !*division.borrow() {
                     let broker = self.status().brokers.pop().map(|broker| broker.name).unwrap_or_default();
@@ -195,19 +219,22 @@ impl GroupConsumer {
         FetchSource { fetcher: &self.0.member.fetcher, ensure_running: || _ = self.ensure_running() }
     }
 
-    /// Returns the id under which brokers and `mqadmin` list this member. Each consumer gets a new id, which contains its client's [`instance_name`](crate::ClientBuilder::instance_name).
+    /// Returns the id under which brokers and `mqadmin` list this member. Each consumer gets a new id, which
+    /// contains its client's [`instance_name`](crate::ClientBuilder::instance_name).
     #[must_use]
     pub fn member_id(&self) -> &str {
         &self.0.member.id
     }
 
-    /// Returns the queues that this member currently owns, sorted. They include queues of the retry topic `%RETRY%<group>`.
+    /// Returns the queues that this member currently owns, sorted. They include queues of the retry topic
+    /// `%RETRY%<group>`.
     #[must_use]
     pub fn assignment(&self) -> Vec<MessageQueue> {
         self.0.member.fetcher.window.read(|buffer| buffer.queues().map(|queue| queue.name.clone()).collect())
     }
 
-    /// Returns the consumer's state, and which name servers and brokers are currently failing, across all its topics.
+    /// Returns the consumer's state, and which name servers and brokers are currently failing, across all its
+    /// topics.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
         let Member { fetcher, is_divided, .. } = &*self.0.member;
@@ -218,11 +245,14 @@ impl GroupConsumer {
         })
     }
 
-    /// Waits for the next message. An ordered consumer delivers a message only after the previous message of its queue or key is settled.
+    /// Waits for the next message. An ordered consumer delivers a message only after the previous message of
+    /// its queue or key is settled.
     ///
     /// # Errors
     ///
-    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer or do not know its group, a topic does not exist, or the consumer is closed. An open consumer keeps its queues, and a later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
+    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer or do not
+    /// know its group, a topic does not exist, or the consumer is closed. An open consumer keeps its queues,
+    /// and a later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -231,15 +261,20 @@ impl GroupConsumer {
         receive(&self.source()).await.map(GroupDelivery)
     }
 
-    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in
+    /// total. Does not wait for the batch to fill.
     ///
-    /// In an ordered consumer, a batch contains consecutive messages of one queue, except messages whose key is being processed elsewhere. Later messages wait until the whole batch is settled, and failed messages are redelivered in order.
+    /// In an ordered consumer, a batch contains consecutive messages of one queue, except messages whose key
+    /// is being processed elsewhere. Later messages wait until the whole batch is settled, and failed
+    /// messages are redelivered in order.
     ///
-    /// A batch is also complete once its decompressed bodies reach [`GroupConsumerBuilder::max_buffered_bytes`].
+    /// A batch is also complete once its decompressed bodies reach
+    /// [`GroupConsumerBuilder::max_buffered_bytes`].
     ///
     /// # Errors
     ///
-    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next call.
+    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next
+    /// call.
     ///
     /// # Cancel safety
     ///
@@ -248,9 +283,12 @@ impl GroupConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the batch to reach `max` messages.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the
+    /// batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. The wait ends early when [`GroupConsumerBuilder::max_span`] is reached, and never delays a hand-over. An ordered consumer does not wait for new messages while another queue has a backlog.
+    /// A batch may be larger than `max_buffered`. The wait ends early when [`GroupConsumerBuilder::max_span`]
+    /// is reached, and never delays a hand-over. An ordered consumer does not wait for new messages while
+    /// another queue has a backlog.
     ///
     /// # Errors
     ///
@@ -269,7 +307,8 @@ impl GroupConsumer {
         Ok(batch.into_iter().map(GroupDelivery).collect())
     }
 
-    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is
+    /// closed.
     ///
     /// # Cancel safety
     ///
@@ -282,21 +321,29 @@ impl GroupConsumer {
         })
     }
 
-    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency`
+    /// handlers run at a time.
     ///
-    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or exceeds the [`GroupConsumerBuilder::process_timeout`], the message is [retried](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError) chooses another action. The failure is logged as described for [`PopConsumer::run`](crate::PopConsumer::run).
+    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or
+    /// exceeds the [`GroupConsumerBuilder::process_timeout`], the message is [retried](GroupDelivery::retry),
+    /// unless a [`HandlerError`](crate::HandlerError) chooses another action. The failure is logged as
+    /// described for [`PopConsumer::run`](crate::PopConsumer::run).
     ///
     /// A running handler is cancelled by dropping its future:
     ///
     /// - when a shutdown runs out of time;
     /// - 5 s after an offset reset;
-    /// - when the member loses the queue or the [`GroupConsumerBuilder::handover_timeout`] expires, but only if the member is ordered or uses `before_release`.
+    /// - when the member loses the queue or the [`GroupConsumerBuilder::handover_timeout`] expires, but only
+    ///   if the member is ordered or uses `before_release`.
     ///
-    /// Each running handler has its own task. A handler that blocks its thread delays other tasks, including those that renew queue locks, so move blocking work to `tokio::task::spawn_blocking`.
+    /// Each running handler has its own task. A handler that blocks its thread delays other tasks, including
+    /// those that renew queue locks, so move blocking work to `tokio::task::spawn_blocking`.
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the consumer is closed, `run` returns `Ok`. The member keeps its queues after an error, so either call `run` again or shut the consumer down.
+    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the
+    /// consumer is closed, `run` returns `Ok`. The member keeps its queues after an error, so either call
+    /// `run` again or shut the consumer down.
     ///
     /// # Cancel safety
     ///
@@ -314,9 +361,13 @@ impl GroupConsumer {
         run(&self.source(), concurrency, process).await
     }
 
-    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at a time.
+    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by
+    /// [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at
+    /// a time.
     ///
-    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the bad messages reach the dead-letter queue. The handler can also [report which messages failed](crate::HandlerError::for_messages).
+    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the
+    /// bad messages reach the dead-letter queue. The handler can also [report which messages
+    /// failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
@@ -336,9 +387,12 @@ impl GroupConsumer {
         run_batches(&self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Moves each of `queues` to `position`. Returns the queues that were not moved, because this member does not own them or is handing them over.
+    /// Moves each of `queues` to `position`. Returns the queues that were not moved, because this member does
+    /// not own them or is handing them over.
     ///
-    /// Buffered messages are discarded. Handlers that are already running complete, but their acks have no effect. The next commit stores the new offset. A position other than an offset has to be looked up first, and is forgotten if the queue changes owner in the meantime.
+    /// Buffered messages are discarded. Handlers that are already running complete, but their acks have no
+    /// effect. The next commit stores the new offset. A position other than an offset has to be looked up
+    /// first, and is forgotten if the queue changes owner in the meantime.
     #[must_use = "queues of other members are not moved"]
     pub fn seek(
         &self,
@@ -359,9 +413,11 @@ impl GroupConsumer {
             .collect()
     }
 
-    /// Commits the changed offsets now, without waiting for the [`GroupConsumerBuilder::commit_interval`]. Returns a result for each of these queues. A failed commit is retried with the next one.
+    /// Commits the changed offsets now, without waiting for the [`GroupConsumerBuilder::commit_interval`].
+    /// Returns a result for each of these queues. A failed commit is retried with the next one.
     ///
-    /// The committed offset points to a queue's first unfinished message, so a handler cannot commit its own message.
+    /// The committed offset points to a queue's first unfinished message, so a handler cannot commit its own
+    /// message.
     ///
     /// # Cancel safety
     ///
@@ -370,9 +426,12 @@ impl GroupConsumer {
         commit::commit_changed(&self.0.member.fetcher).await
     }
 
-    /// Stops delivering messages from `queues` until [`resume`](Self::resume). This also applies to queues that are assigned to the member later. The member still owns paused queues, and keeps their buffered messages.
+    /// Stops delivering messages from `queues` until [`resume`](Self::resume). This also applies to queues
+    /// that are assigned to the member later. The member still owns paused queues, and keeps their buffered
+    /// messages.
     ///
-    /// If a paused queue is handed over, the next owner redelivers any finished messages that follow an unfinished one. The member logs a warning in that case.
+    /// If a paused queue is handed over, the next owner redelivers any finished messages that follow an
+    /// unfinished one. The member logs a warning in that case.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.0.member.fetcher.set_paused(queues, true);
     }
@@ -393,18 +452,25 @@ impl GroupConsumer {
         self.0.member.fetcher.update(|buffer| buffer.set_all_paused(false));
     }
 
-    /// Hands over all queues and leaves the group, in the background. Messages in progress have the [`GroupConsumerBuilder::handover_timeout`] to finish.
+    /// Hands over all queues and leaves the group, in the background. Messages in progress have the
+    /// [`GroupConsumerBuilder::handover_timeout`] to finish.
     ///
-    /// [`receive`](Self::receive) still returns buffered messages that later messages of their queue have overtaken, because the offset cannot be committed past them. After that it returns [`ReceiveError::Closed`].
+    /// [`receive`](Self::receive) still returns buffered messages that later messages of their queue have
+    /// overtaken, because the offset cannot be committed past them. After that it returns
+    /// [`ReceiveError::Closed`].
     pub fn close(&self) {
         close(&self.0.member, None);
     }
 
-    /// [Closes](Self::close) the consumer, and waits up to `bound` for it to finish its messages, commit, unlock its queues and leave the group.
+    /// [Closes](Self::close) the consumer, and waits up to `bound` for it to finish its messages, commit,
+    /// unlock its queues and leave the group.
     ///
-    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of a `bound` below 4 s.
+    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of a
+    /// `bound` below 4 s.
     ///
-    /// Keep [`run`](Self::run) or a `receive` loop going during the shutdown, so that the overtaken messages described at [`close`](Self::close) are processed. If nothing receives them for 1 s, they are left to the next owner and counted in the report.
+    /// Keep [`run`](Self::run) or a `receive` loop going during the shutdown, so that the overtaken messages
+    /// described at [`close`](Self::close) are processed. If nothing receives them for 1 s, they are left to
+    /// the next owner and counted in the report.
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,5 @@
-//! Call options, timing and failure reporting for long polls: requests that a broker holds until it has a message. The fetch and POP engines both use them.
+//! Call options, timing and failure reporting for long polls: requests that a broker holds until it has a
+//! message. The fetch and POP engines both use them.
 
 use std::time::Duration;
 
@@ -39,9 +40,11 @@ pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMo
 pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
 /// The longest `poll_time` that the consumer builders accept.
 pub(super) const MAX_POLL_TIME: Duration = Duration::from_secs(30);
-/// The interval at which brokers check held requests for expiry, and so how long after the poll time a response may arrive.
+/// The interval at which brokers check held requests for expiry, and so how long after the poll time a
+/// response may arrive.
 pub(super) const HOLD_INTERVAL: Duration = Duration::from_secs(5);
-/// The initial backoff. It is also the minimum interval between polls that return nothing, to avoid a busy loop.
+/// The initial backoff. It is also the minimum interval between polls that return nothing, to avoid a busy
+/// loop.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum backoff, which bounds how long a consumer takes to notice that a broker is back.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);

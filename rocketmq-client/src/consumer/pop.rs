@@ -1,26 +1,36 @@
 //! [`PopConsumer`], for which brokers lease each message to one member of the group (POP).
 //!
-//! A broker hides a message from other consumers for an *invisible time*, and delivers it again unless it is acked by then. So this consumer
-//! has no queues of its own, and tracks no offsets.
+//! A broker hides a message from other consumers for an *invisible time*, and delivers it again unless it is
+//! acked by then. So this consumer has no queues of its own, and tracks no offsets.
 //!
 //! # Parts
 //!
-//! - `PopShared` (`receive.rs`) starts the tasks and delivers messages. The handles own it, and its `Drop` closes the consumer.
-//! - The main task (`main_task.rs`) watches the route, returns surplus messages, and samples the load (`load.rs`, `progress.rs`). `PopShared` owns it.
-//! - The main task owns one task per *source*, which is a broker or an ordered queue (`source.rs`, `source_task.rs`, `ordered.rs`, `renewal.rs`).
-//! - `Poller` makes one request (`poller.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs`). Each task has a clone.
+//! - `PopShared` (`receive.rs`) starts the tasks and delivers messages. The handles own it, and its `Drop`
+//!   closes the consumer.
+//! - The main task (`main_task.rs`) watches the route, returns surplus messages, and samples the load
+//!   (`load.rs`, `progress.rs`). `PopShared` owns it.
+//! - The main task owns one task per *source*, which is a broker or an ordered queue (`source.rs`,
+//!   `source_task.rs`, `ordered.rs`, `renewal.rs`).
+//! - `Poller` makes one request (`poller.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs`). Each task has
+//!   a clone.
 //! - The pollers share the buffer (`buffer.rs`), under the lock of their flow-control window.
-//! - The messages of a response share its receipt handles and invisible times (`lease.rs`, `batch_message.rs`).
-//! - `Handlers` (`handler.rs`) keeps the messages of `run` invisible, and *settles* them: it acks, retries or dead-letters them. `PopShared` and the handler tasks share it.
-//! - `Settler` sends these outcomes to the brokers (`settle.rs`, with `ack_queues.rs`, `background_acks.rs` and `dead_letters.rs`). The pollers and all deliveries share it, so acks still work after the close.
+//! - The messages of a response share its receipt handles and invisible times (`lease.rs`,
+//!   `batch_message.rs`).
+//! - `Handlers` (`handler.rs`) keeps the messages of `run` invisible, and *settles* them: it acks, retries or
+//!   dead-letters them. `PopShared` and the handler tasks share it.
+//! - `Settler` sends these outcomes to the brokers (`settle.rs`, with `ack_queues.rs`, `background_acks.rs`
+//!   and `dead_letters.rs`). The pollers and all deliveries share it, so acks still work after the close.
 //!
 //! # The life of a message
 //!
-//! 1. A source's task waits for buffer capacity, and sends a request. The invisible time starts with the response.
-//! 2. The message waits in the buffer with its lease. After a close or a long pause, it goes back to its broker from there.
-//! 3. A receiver takes it as a [`Delivery`] (`delivery.rs`). For a handler of `run`, the invisible time is extended until the handler ends.
-//! 4. The settler sends the outcome. A success is an ack. A failure sets the invisible time to the retry delay. In the last attempt, the
-//!    message is copied to the dead letters and then acked.
+//! 1. A source's task waits for buffer capacity, and sends a request. The invisible time starts with the
+//!    response.
+//! 2. The message waits in the buffer with its lease. After a close or a long pause, it goes back to its
+//!    broker from there.
+//! 3. A receiver takes it as a [`Delivery`] (`delivery.rs`). For a handler of `run`, the invisible time is
+//!    extended until the handler ends.
+//! 4. The settler sends the outcome. A success is an ack. A failure sets the invisible time to the retry
+//!    delay. In the last attempt, the message is copied to the dead letters and then acked.
 //! 5. If no outcome reaches the broker, the broker delivers the message again when its invisible time ends.
 
 mod ack_queues;
@@ -117,15 +127,22 @@ use crate::{
     runtime::{futures::boxed, tasks::RestartableTask},
 };
 
-/// A consumer that uses RocketMQ's POP protocol, in which the broker distributes individual messages among a group's consumers.
+/// A consumer that uses RocketMQ's POP protocol, in which the broker distributes individual messages among a
+/// group's consumers.
 ///
-/// It requires brokers of version 5.0 or later, and does not work behind the proxy. If in doubt, use a [`GroupConsumer`](crate::GroupConsumer).
+/// It requires brokers of version 5.0 or later, and does not work behind the proxy. If in doubt, use a
+/// [`GroupConsumer`](crate::GroupConsumer).
 ///
-/// The broker delivers each message to one consumer, and hides it from the others for the [invisible time](PopConsumerBuilder::invisible_time). Unless the message is acknowledged by then, it is redelivered. If its last attempt fails (the 16th, unless [`PopConsumerBuilder::max_attempts`] is set), it is moved to the dead-letter queue `%DLQ%<group>`.
+/// The broker delivers each message to one consumer, and hides it from the others for the [invisible
+/// time](PopConsumerBuilder::invisible_time). Unless the message is acknowledged by then, it is redelivered.
+/// If its last attempt fails (the 16th, unless [`PopConsumerBuilder::max_attempts`] is set), it is moved to
+/// the dead-letter queue `%DLQ%<group>`.
 ///
-/// The consumer prefetches up to [`PopConsumerBuilder::max_buffered`] messages. An application that holds on to messages or stops receiving never blocks acks or the client's other requests.
+/// The consumer prefetches up to [`PopConsumerBuilder::max_buffered`] messages. An application that holds on
+/// to messages or stops receiving never blocks acks or the client's other requests.
 ///
-/// The handle is cheap to clone. Dropping the last clone stops polling, and returns buffered messages to the brokers.
+/// The handle is cheap to clone. Dropping the last clone stops polling, and returns buffered messages to the
+/// brokers.
 ///
 /// # Examples
 ///
@@ -146,12 +163,14 @@ use crate::{
 pub struct PopConsumer(Arc<PopShared>);
 
 impl PopConsumerBuilder {
-    /// Validates the settings and creates the consumer. It requests no messages before the first [`PopConsumer::receive`] or [`PopConsumer::run`].
+    /// Validates the settings and creates the consumer. It requests no messages before the first
+    /// [`PopConsumer::receive`] or [`PopConsumer::run`].
     ///
     /// # Errors
     ///
     /// - The error for the first invalid setting.
-    /// - [`BuildError::ConsumerGroupInUse`] if this client already has a consumer of the same group and topic with a different filter or ordering.
+    /// - [`BuildError::ConsumerGroupInUse`] if this client already has a consumer of the same group and topic
+    ///   with a different filter or ordering.
     pub fn build(self) -> Result<PopConsumer, BuildError> {
         self.check()?;
         let client = &self.client;
@@ -244,13 +263,18 @@ impl PopConsumerBuilder {
 }
 
 impl PopConsumer {
-    /// Waits until every broker of the topic has accepted the consumer and has a start position for its group. The group then receives every message sent afterwards. No messages are requested yet, so no invisible time starts.
+    /// Waits until every broker of the topic has accepted the consumer and has a start position for its
+    /// group. The group then receives every message sent afterwards. No messages are requested yet, so no
+    /// invisible time starts.
     ///
-    /// The call is optional. Without it, a new group gets its positions some time after the first [`receive`](Self::receive) has begun.
+    /// The call is optional. Without it, a new group gets its positions some time after the first
+    /// [`receive`](Self::receive) has begun.
     ///
     /// # Errors
     ///
-    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a missing topic. Slow servers do not cause an error.
+    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they
+    /// persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a
+    /// missing topic. Slow servers do not cause an error.
     ///
     /// The consumer remains usable after an error, and `start` can be called again.
     ///
@@ -275,7 +299,9 @@ impl PopConsumer {
     ///
     /// # Errors
     ///
-    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer, the topic does not exist, or the consumer is closed. Transient failures are logged and reported by [`status`](Self::status), while the consumer continues with the remaining brokers.
+    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer, the
+    /// topic does not exist, or the consumer is closed. Transient failures are logged and reported by
+    /// [`status`](Self::status), while the consumer continues with the remaining brokers.
     ///
     /// # Cancel safety
     ///
@@ -284,17 +310,24 @@ impl PopConsumer {
         receive(self.source()).await
     }
 
-    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in
+    /// total. Does not wait for the batch to fill.
     ///
-    /// A batch is also complete once its decompressed bodies reach [`PopConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
+    /// A batch is also complete once its decompressed bodies reach
+    /// [`PopConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large
+    /// batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// Each delivery is acknowledged separately. Acks that are awaited concurrently are batched into shared requests.
+    /// Each delivery is acknowledged separately. Acks that are awaited concurrently are batched into shared
+    /// requests.
     ///
-    /// In an [ordered](PopConsumerBuilder::ordered) consumer, a batch contains consecutive messages of one queue from a single response, so at most 32. If [`PopConsumerBuilder::max_buffered`] is set, the batch is also limited to the queue's share of that limit.
+    /// In an [ordered](PopConsumerBuilder::ordered) consumer, a batch contains consecutive messages of one
+    /// queue from a single response, so at most 32. If [`PopConsumerBuilder::max_buffered`] is set, the batch
+    /// is also limited to the queue's share of that limit.
     ///
     /// # Errors
     ///
-    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next call.
+    /// See [`receive`](Self::receive). An error that occurs after the first message is returned by the next
+    /// call.
     ///
     /// # Cancel safety
     ///
@@ -303,9 +336,11 @@ impl PopConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the batch to reach `max` messages.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message it waits up to `wait` for the
+    /// batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. The wait is capped at half of the first message's remaining invisible time. An ordered consumer does not wait at all.
+    /// A batch may be larger than `max_buffered`. The wait is capped at half of the first message's remaining
+    /// invisible time. An ordered consumer does not wait at all.
     ///
     /// # Errors
     ///
@@ -323,14 +358,16 @@ impl PopConsumer {
         receive_batch(self.source(), BatchLimit { max, wait }).await
     }
 
-    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is
+    /// closed.
     ///
-    /// If there are several streams or [`receive`](Self::receive) calls, each message goes to only one of them.
+    /// If there are several streams or [`receive`](Self::receive) calls, each message goes to only one of
+    /// them.
     ///
     /// # Cancel safety
     ///
-    /// Cancel safe: no message is lost if the stream, or the future of its next item, is dropped. A stream that is not polled keeps no
-    /// message from other receivers.
+    /// Cancel safe: no message is lost if the stream, or the future of its next item, is dropped. A stream
+    /// that is not polled keeps no message from other receivers.
     ///
     /// # Examples
     ///
@@ -356,25 +393,38 @@ impl PopConsumer {
         })
     }
 
-    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency` handlers run at a time.
+    /// Calls the handler `process` for each message until the consumer is closed. Up to `concurrency`
+    /// handlers run at a time.
     ///
-    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or exceeds the [`PopConsumerBuilder::process_timeout`], the message is redelivered according to [`PopConsumerBuilder::retry_delays`]. A [`HandlerError`](crate::HandlerError) can choose another delay or the dead-letter queue.
+    /// A message is acknowledged when its handler returns `Ok`. If the handler returns an error, panics or
+    /// exceeds the [`PopConsumerBuilder::process_timeout`], the message is redelivered according to
+    /// [`PopConsumerBuilder::retry_delays`]. A [`HandlerError`](crate::HandlerError) can choose another delay
+    /// or the dead-letter queue.
     ///
-    /// The invisible time is extended automatically while a handler runs. [`PopConsumerBuilder::on_expired`] notifies you if it expires anyway.
+    /// The invisible time is extended automatically while a handler runs. [`PopConsumerBuilder::on_expired`]
+    /// notifies you if it expires anyway.
     ///
-    /// Acks do not count toward `concurrency`: they are sent [in the background](Delivery::ack_in_background), and `run` waits for all of them before it returns. The exception is a message from a batch stored as one record, which counts until its ack is confirmed.
+    /// Acks do not count toward `concurrency`: they are sent [in the
+    /// background](Delivery::ack_in_background), and `run` waits for all of them before it returns. The
+    /// exception is a message from a batch stored as one record, which counts until its ack is confirmed.
     ///
-    /// Failures are logged as warnings, and similar warnings are aggregated. The log shows the source chain of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an `io::Error`. Other types are formatted with `{:#}`, which includes the causes for `anyhow` and `eyre`. To see the sources of your own error type, box it.
+    /// Failures are logged as warnings, and similar warnings are aggregated. The log shows the source chain
+    /// of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an `io::Error`. Other
+    /// types are formatted with `{:#}`, which includes the causes for `anyhow` and `eyre`. To see the sources
+    /// of your own error type, box it.
     ///
-    /// After [`close`](Self::close), running handlers are allowed to finish. [`shutdown`](Self::shutdown) cancels handlers that take too long.
+    /// After [`close`](Self::close), running handlers are allowed to finish. [`shutdown`](Self::shutdown)
+    /// cancels handlers that take too long.
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the consumer is closed, `run` returns `Ok`.
+    /// Returns the errors of [`receive`](Self::receive), after the running handlers have finished. If the
+    /// consumer is closed, `run` returns `Ok`.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the running handlers are cancelled, and their messages are redelivered after the invisible time.
+    /// If the future is dropped, the running handlers are cancelled, and their messages are redelivered after
+    /// the invisible time.
     ///
     /// # Examples
     ///
@@ -406,9 +456,13 @@ impl PopConsumer {
         run(self.source(), concurrency, process).await
     }
 
-    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at a time.
+    /// Like [`run`](Self::run), but passes batches to the handler. They are collected as by
+    /// [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at
+    /// a time.
     ///
-    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the bad messages reach the dead-letter queue. The handler can also [report which messages failed](crate::HandlerError::for_messages).
+    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the
+    /// bad messages reach the dead-letter queue. The handler can also [report which messages
+    /// failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
@@ -428,9 +482,11 @@ impl PopConsumer {
         run_batches(self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Stops requesting and delivering messages until [`resume_all`](Self::resume_all). Existing deliveries can still be acked or retried.
+    /// Stops requesting and delivering messages until [`resume_all`](Self::resume_all). Existing deliveries
+    /// can still be acked or retried.
     ///
-    /// If the pause lasts for 1 s, buffered messages are returned to their brokers, so that other consumers can receive them.
+    /// If the pause lasts for 1 s, buffered messages are returned to their brokers, so that other consumers
+    /// can receive them.
     ///
     /// Individual queues cannot be paused, because the broker chooses which queues to read.
     #[doc(alias("pause", "suspend"))]
@@ -446,20 +502,29 @@ impl PopConsumer {
         self.0.poller.window.update(LeaseBuffer::resume);
     }
 
-    /// Cancels all requests for messages, and returns buffered messages to the brokers. [`receive`](Self::receive) then returns [`ReceiveError::Closed`]. Existing deliveries can still be acked.
+    /// Cancels all requests for messages, and returns buffered messages to the brokers.
+    /// [`receive`](Self::receive) then returns [`ReceiveError::Closed`]. Existing deliveries can still be
+    /// acked.
     pub fn close(&self) {
         self.0.close();
     }
 
     /// Shuts the consumer down gracefully within `bound`, and reports what happened to its messages.
     ///
-    /// Call this before the process exits. The consumer stops requesting messages, lets the handlers of [`run`](Self::run) finish, and sends their acks. Buffered messages are returned to their brokers, so that other consumers receive them immediately. When `bound` expires, the remaining handlers are cancelled and their messages are returned too.
+    /// Call this before the process exits. The consumer stops requesting messages, lets the handlers of
+    /// [`run`](Self::run) finish, and sends their acks. Buffered messages are returned to their brokers, so
+    /// that other consumers receive them immediately. When `bound` expires, the remaining handlers are
+    /// cancelled and their messages are returned too.
     ///
-    /// The shutdown waits for responses in flight for up to three quarters of `bound`, or for 5 s if a broker is unresponsive. Long polls that brokers are holding are abandoned after 0.5 s, or after up to 1.5 s if [`PopConsumerBuilder::poll_time`] is at most 1 s. Messages that arrive for an abandoned poll are returned as long as the client is running.
+    /// The shutdown waits for responses in flight for up to three quarters of `bound`, or for 5 s if a broker
+    /// is unresponsive. Long polls that brokers are holding are abandoned after 0.5 s, or after up to 1.5 s
+    /// if [`PopConsumerBuilder::poll_time`] is at most 1 s. Messages that arrive for an abandoned poll are
+    /// returned as long as the client is running.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the consumer still requests no more messages. It returns its buffered messages when it is closed or dropped.
+    /// If the future is dropped, the consumer still requests no more messages. It returns its buffered
+    /// messages when it is closed or dropped.
     ///
     /// # Examples
     ///
@@ -496,7 +561,8 @@ impl PopShared {
             .for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
-    /// Waits for the responses that the brokers have already sent, by sending a probe on each connection. Its response arrives after theirs.
+    /// Waits for the responses that the brokers have already sent, by sending a probe on each connection. Its
+    /// response arrives after theirs.
     async fn responses_arrived(&self) {
         // The probes run in tasks, so that the shutdown future stays `Sync`.
         let mut probes = JoinSet::new();
@@ -511,7 +577,8 @@ impl PopShared {
         while probes.join_next().await.is_some() {}
     }
 
-    /// Waits for the responses in flight, so that their messages can be returned. Then closes, and waits for handlers and acks.
+    /// Waits for the responses in flight, so that their messages can be returned. Then closes, and waits for
+    /// handlers and acks.
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
         let Self { poller, handlers, .. } = self;
         poller.closing.cancel();

@@ -1,6 +1,7 @@
 //! The pull consumer, which reads queues by offset and takes no part in rebalancing.
 //!
-//! This file contains the public handle and the shutdown. [`background`] assigns the queues, and the [fetch engine](super::fetch) pulls, buffers and commits.
+//! This file contains the public handle and the shutdown. [`background`] assigns the queues, and the [fetch
+//! engine](super::fetch) pulls, buffers and commits.
 
 mod background;
 mod builder;
@@ -44,13 +45,19 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// A consumer that reads queues in offset order. It works with brokers of version 4.9 or later, and is cheap to clone.
+/// A consumer that reads queues in offset order. It works with brokers of version 4.9 or later, and is cheap
+/// to clone.
 ///
-/// Each queue starts at the group's committed offset. The consumer tracks its offsets locally and commits them every [`PullConsumerBuilder::commit_interval`]. It commits the offset of the first unacknowledged message, so delivery is at least once: after a restart, a message is redelivered unless it was acked and an offset past it was committed.
+/// Each queue starts at the group's committed offset. The consumer tracks its offsets locally and commits
+/// them every [`PullConsumerBuilder::commit_interval`]. It commits the offset of the first unacknowledged
+/// message, so delivery is at least once: after a restart, a message is redelivered unless it was acked and
+/// an offset past it was committed.
 ///
-/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. It skips messages that cannot be decoded; see [`PullConsumerBuilder::on_unreadable`].
+/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. It skips messages that
+/// cannot be decoded; see [`PullConsumerBuilder::on_unreadable`].
 ///
-/// Dropping the last handle stops fetching and commits the offsets in the background. Call [`shutdown`](Self::shutdown) before the process exits to wait for that commit.
+/// Dropping the last handle stops fetching and commits the offsets in the background. Call
+/// [`shutdown`](Self::shutdown) before the process exits to wait for that commit.
 ///
 /// # Examples
 ///
@@ -83,32 +90,41 @@ struct PullConsumerState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PullShutdownReport {
-    /// The outcomes of all [`run`](PullConsumer::run) calls since the consumer was built. A message counts as `acked` if it was finished before the last commit, and as `unconfirmed` if it was finished later. Messages counted as `stopped` will be redelivered.
+    /// The outcomes of all [`run`](PullConsumer::run) calls since the consumer was built. A message counts as
+    /// `acked` if it was finished before the last commit, and as `unconfirmed` if it was finished later.
+    /// Messages counted as `stopped` will be redelivered.
     pub processed: ConsumerReport,
     /// The number of messages that this consumer moved to the dead-letter queue.
     pub dead_letters: u64,
-    /// The number of queues whose offset is committed. Brokers persist offsets every 5 s, so a broker that is killed right after the commit can still lose it.
+    /// The number of queues whose offset is committed. Brokers persist offsets every 5 s, so a broker that is
+    /// killed right after the commit can still lose it.
     pub committed: usize,
-    /// The number of queues whose broker did not confirm the commit in time. Acked messages from these queues may be redelivered.
+    /// The number of queues whose broker did not confirm the commit in time. Acked messages from these queues
+    /// may be redelivered.
     pub uncommitted: usize,
-    /// The number of queues whose start offset was never determined, for example because their broker did not respond. No offset was committed for them.
+    /// The number of queues whose start offset was never determined, for example because their broker did not
+    /// respond. No offset was committed for them.
     pub unpositioned: usize,
     /// The number of messages that were received but not acked. They will be redelivered.
     pub unacked: u64,
     /// The number of acked messages that will be redelivered because they follow an unacked message.
     pub repeated: u64,
-    /// The number of messages skipped because they could not be decoded. See [`PullConsumerBuilder::on_unreadable`].
+    /// The number of messages skipped because they could not be decoded. See
+    /// [`PullConsumerBuilder::on_unreadable`].
     pub unreadable: u64,
-    /// The number of messages that the broker deleted before they were pulled, plus any later messages skipped because of [`InvalidOffset::Latest`](crate::InvalidOffset::Latest).
+    /// The number of messages that the broker deleted before they were pulled, plus any later messages
+    /// skipped because of [`InvalidOffset::Latest`](crate::InvalidOffset::Latest).
     pub skipped: u64,
     /// How many times a queue was found to have lost its newest messages, for example after a failover.
     ///
-    /// New messages reuse the lost offsets. If the loss happened before the consumer started, the consumer may have missed the messages that were stored at those offsets in the meantime.
+    /// New messages reuse the lost offsets. If the loss happened before the consumer started, the consumer
+    /// may have missed the messages that were stored at those offsets in the meantime.
     pub truncated: u64,
 }
 
 impl PullConsumerBuilder {
-    /// Validates the settings and creates the consumer. No messages are fetched until [`PullConsumer::start`] or the first [`PullConsumer::receive`].
+    /// Validates the settings and creates the consumer. No messages are fetched until [`PullConsumer::start`]
+    /// or the first [`PullConsumer::receive`].
     ///
     /// # Errors
     ///
@@ -127,13 +143,17 @@ impl PullConsumerBuilder {
 }
 
 impl PullConsumer {
-    /// Starts fetching, and waits until the start offset of every unpaused queue is known. Every message sent after this method returns will be received.
+    /// Starts fetching, and waits until the start offset of every unpaused queue is known. Every message sent
+    /// after this method returns will be received.
     ///
     /// Calling it is optional: the first [`receive`](Self::receive) also starts the consumer.
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error is returned immediately. Any other error is returned after 10 s, even if it affects only one broker. With `wait_for_topic`, a missing topic is also reported after 10 s. Slow responses alone do not cause an error. A closed consumer returns [`ReceiveError::Closed`].
+    /// A [permanent](ReceiveError::is_permanent) error is returned immediately. Any other error is returned
+    /// after 10 s, even if it affects only one broker. With `wait_for_topic`, a missing topic is also
+    /// reported after 10 s. Slow responses alone do not cause an error. A closed consumer returns
+    /// [`ReceiveError::Closed`].
     ///
     /// An error does not close the consumer, and this method can be called again.
     ///
@@ -166,9 +186,13 @@ impl PullConsumer {
     ///
     /// # Errors
     ///
-    /// Fails if the topic or a queue does not exist, if all brokers refuse to deliver messages, or if an offset is out of range and [`InvalidOffset::Fail`](crate::InvalidOffset::Fail) is set. The consumer keeps reading the other queues, so a later call can succeed. A closed consumer returns [`ReceiveError::Closed`].
+    /// Fails if the topic or a queue does not exist, if all brokers refuse to deliver messages, or if an
+    /// offset is out of range and [`InvalidOffset::Fail`](crate::InvalidOffset::Fail) is set. The consumer
+    /// keeps reading the other queues, so a later call can succeed. A closed consumer returns
+    /// [`ReceiveError::Closed`].
     ///
-    /// Failures that are not [permanent](ReceiveError::is_permanent) are not returned. They are logged, and reported by [`status`](Self::status).
+    /// Failures that are not [permanent](ReceiveError::is_permanent) are not returned. They are logged, and
+    /// reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -177,15 +201,20 @@ impl PullConsumer {
         receive(&self.source()).await.map(PulledMessage)
     }
 
-    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in total. Does not wait for the batch to fill.
+    /// Waits for the next message, and returns it together with already buffered messages, up to `max` in
+    /// total. Does not wait for the batch to fill.
     ///
-    /// A batch is also complete once its decompressed bodies reach [`PullConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
+    /// A batch is also complete once its decompressed bodies reach
+    /// [`PullConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large
+    /// batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// Messages from the same queue are in offset order. A batch can span several queues, unless the consumer is [ordered](PullConsumerBuilder::ordered). Each message must be acked individually.
+    /// Messages from the same queue are in offset order. A batch can span several queues, unless the consumer
+    /// is [ordered](PullConsumerBuilder::ordered). Each message must be acked individually.
     ///
     /// # Errors
     ///
-    /// The same as [`receive`](Self::receive). An error that occurs after the first message is left for the next call.
+    /// The same as [`receive`](Self::receive). An error that occurs after the first message is left for the
+    /// next call.
     ///
     /// # Cancel safety
     ///
@@ -194,9 +223,12 @@ impl PullConsumer {
         self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// Like [`receive_batch`](Self::receive_batch), but after the first message, waits up to `wait` for the batch to reach `max` messages.
+    /// Like [`receive_batch`](Self::receive_batch), but after the first message, waits up to `wait` for the
+    /// batch to reach `max` messages.
     ///
-    /// A batch may be larger than `max_buffered`. If a queue is repositioned or paused during the wait, its messages are removed from the batch. An ordered consumer does not wait for new messages while another queue has a backlog.
+    /// A batch may be larger than `max_buffered`. If a queue is repositioned or paused during the wait, its
+    /// messages are removed from the batch. An ordered consumer does not wait for new messages while another
+    /// queue has a backlog.
     ///
     /// # Errors
     ///
@@ -215,7 +247,8 @@ impl PullConsumer {
         Ok(batch.into_iter().map(PulledMessage).collect())
     }
 
-    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is closed.
+    /// Returns a stream of messages. The stream continues after an error, and ends when the consumer is
+    /// closed.
     ///
     /// # Cancel safety
     ///
@@ -228,15 +261,23 @@ impl PullConsumer {
         })
     }
 
-    /// Calls the handler `process` for each message, with up to `concurrency` messages in progress, until the consumer is closed.
+    /// Calls the handler `process` for each message, with up to `concurrency` messages in progress, until the
+    /// consumer is closed.
     ///
-    /// A message is acked when its handler returns `Ok`. If the handler returns an error, panics or exceeds [`PullConsumerBuilder::process_timeout`], the failure is logged as in [`PopConsumer::run`](crate::PopConsumer::run). The message is then retried according to [`PullConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) selects another action. In the meantime it holds back its queue's committed offset, and later messages overtake it unless the consumer is [ordered](PullConsumerBuilder::ordered).
+    /// A message is acked when its handler returns `Ok`. If the handler returns an error, panics or exceeds
+    /// [`PullConsumerBuilder::process_timeout`], the failure is logged as in
+    /// [`PopConsumer::run`](crate::PopConsumer::run). The message is then retried according to
+    /// [`PullConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) selects another
+    /// action. In the meantime it holds back its queue's committed offset, and later messages overtake it
+    /// unless the consumer is [ordered](PullConsumerBuilder::ordered).
     ///
-    /// Handlers run as in [`GroupConsumer::run`](crate::GroupConsumer::run), so they should not block their thread.
+    /// Handlers run as in [`GroupConsumer::run`](crate::GroupConsumer::run), so they should not block their
+    /// thread.
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`receive`](Self::receive), after the messages in progress have finished. Closing the consumer is not an error.
+    /// Returns the errors of [`receive`](Self::receive), after the messages in progress have finished.
+    /// Closing the consumer is not an error.
     ///
     /// # Cancel safety
     ///
@@ -253,9 +294,12 @@ impl PullConsumer {
         run(&self.source(), concurrency, process).await
     }
 
-    /// Like [`run`](Self::run), but processes batches, up to `concurrency` at a time. Batches are collected as in [`receive_batch_within`](Self::receive_batch_within).
+    /// Like [`run`](Self::run), but processes batches, up to `concurrency` at a time. Batches are collected
+    /// as in [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// A failed batch is [split and retried](crate::MessageConsumer::run_batches), so that only a bad message reaches the dead-letter queue. The handler can also [specify which messages failed](crate::HandlerError::for_messages).
+    /// A failed batch is [split and retried](crate::MessageConsumer::run_batches), so that only a bad message
+    /// reaches the dead-letter queue. The handler can also [specify which messages
+    /// failed](crate::HandlerError::for_messages).
     ///
     /// # Errors
     ///
@@ -299,7 +343,8 @@ impl PullConsumer {
         }
     }
 
-    /// Returns the message that has been waiting longest for its ack, if any. Its queue's committed offset cannot advance past it.
+    /// Returns the message that has been waiting longest for its ack, if any. Its queue's committed offset
+    /// cannot advance past it.
     #[must_use]
     pub fn oldest_unacked(&self) -> Option<UnackedMessage> {
         first_unacked(self.fetcher())
@@ -310,9 +355,11 @@ impl PullConsumer {
 
     /// Commits offsets now, and returns a result for each queue in the commit.
     ///
-    /// A queue is included if its offset has changed, or if its broker was unreachable at some point since the last commit. The consumer also does this periodically in the background.
+    /// A queue is included if its offset has changed, or if its broker was unreachable at some point since
+    /// the last commit. The consumer also does this periodically in the background.
     ///
-    /// [`OffsetResults::into_complete`] returns an error if the commit failed for any queue. That queue's offset is included in the next commit.
+    /// [`OffsetResults::into_complete`] returns an error if the commit failed for any queue. That queue's
+    /// offset is included in the next commit.
     ///
     /// # Cancel safety
     ///
@@ -323,14 +370,17 @@ impl PullConsumer {
 
     /// Moves the read position of each of `queues` to `position`.
     ///
-    /// Messages fetched before the seek are discarded, and acking a message received before the seek has no effect. The next commit stores the new offset. Before the first [`receive`](Self::receive), a seek sets where the queues start. Other consumers are not affected.
+    /// Messages fetched before the seek are discarded, and acking a message received before the seek has no
+    /// effect. The next commit stores the new offset. Before the first [`receive`](Self::receive), a seek
+    /// sets where the queues start. Other consumers are not affected.
     pub fn seek(&self, queues: impl IntoIterator<Item = MessageQueue>, position: QueuePosition) {
         for queue in queues {
             self.fetcher().update(|buffer| buffer.move_queue(queue, Move::Seek(position), Instant::now()));
         }
     }
 
-    /// Stops delivering messages from `queues` until [`resume`](Self::resume) is called. Buffered messages are kept, and messages that were already received can still be acked.
+    /// Stops delivering messages from `queues` until [`resume`](Self::resume) is called. Buffered messages
+    /// are kept, and messages that were already received can still be acked.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.fetcher().set_paused(queues, true);
     }
@@ -350,16 +400,21 @@ impl PullConsumer {
         self.fetcher().update(|buffer| buffer.set_all_paused(false));
     }
 
-    /// Stops fetching, and commits the offsets in the background. [`receive`](Self::receive) then returns [`ReceiveError::Closed`].
+    /// Stops fetching, and commits the offsets in the background. [`receive`](Self::receive) then returns
+    /// [`ReceiveError::Closed`].
     ///
-    /// Running handlers are allowed to finish, and their results are committed. If a message from `receive` is acked after the close, only [`commit`](Self::commit) or a shutdown commits it.
+    /// Running handlers are allowed to finish, and their results are committed. If a message from `receive`
+    /// is acked after the close, only [`commit`](Self::commit) or a shutdown commits it.
     pub fn close(&self) {
         self.fetcher().close();
     }
 
-    /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be committed.
+    /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be
+    /// committed.
     ///
-    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of `bound` if it is shorter than 4 s. Unlike [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from [`receive`](Self::receive) that the application still holds.
+    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of
+    /// `bound` if it is shorter than 4 s. Unlike [`Client::shutdown`](crate::Client::shutdown), this method
+    /// does not wait for messages from [`receive`](Self::receive) that the application still holds.
     ///
     /// # Cancel safety
     ///
@@ -408,7 +463,8 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
     }
 }
 
-/// Warns about finished messages that will be redelivered. A closed consumer does not retry a failed message, because it might never succeed, so the messages that overtook it cannot be committed.
+/// Warns about finished messages that will be redelivered. A closed consumer does not retry a failed message,
+/// because it might never succeed, so the messages that overtook it cannot be committed.
 fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     for queue in fetcher.queues(|queue| queue.leftovers().repeated > 0) {
         if let Some((offset, left)) = queue.read(|state| (state.offset(), state.leftovers())) {
@@ -417,7 +473,8 @@ fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     }
 }
 
-/// The client's shutdown drains a pull consumer as long as a handle, a task or a received message keeps the fetcher alive.
+/// The client's shutdown drains a pull consumer as long as a handle, a task or a received message keeps the
+/// fetcher alive.
 impl DrainedConsumer for Fetcher {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         boxed(Arc::clone(&self).drain_with(bound, move || shut_down(self, bound)))

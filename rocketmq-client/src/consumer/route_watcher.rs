@@ -41,7 +41,8 @@ impl<'a> RouteWatcher<'a> {
             match self.try_next().await {
                 Ok(route) => {
                     if has_failed {
-                        // Clear the stored error, so that no receiver reports a missing topic after it has been found.
+                        // Clear the stored error, so that no receiver reports a missing topic after it has
+                        // been found.
                         drop(window.take_failure());
                     }
                     return route;
@@ -52,7 +53,8 @@ impl<'a> RouteWatcher<'a> {
         }
     }
 
-    /// Waits for the next route, which may be unchanged, or for a permanent error. Before calling again, the caller must register the tasks that read from the route's brokers with the monitor. Cancel safe.
+    /// Waits for the next route, which may be unchanged, or for a permanent error. Before calling again, the
+    /// caller must register the tasks that read from the route's brokers with the monitor. Cancel safe.
     pub(super) fn try_next(&mut self) -> SyncBoxFuture<'_, Result<Arc<TopicRoute>, ReceiveError>> {
         boxed_sync(async move {
             if self.has_route {

@@ -134,7 +134,8 @@ impl ConsumerSettings {
         }
     }
 
-    /// Decodes the messages in a response from `broker`, and strips their namespace. A corrupt body is reported only later, when its message is unpacked.
+    /// Decodes the messages in a response from `broker`, and strips their namespace. A corrupt body is
+    /// reported only later, when its message is unpacked.
     pub(super) fn messages(
         &self,
         body: Bytes,
@@ -147,7 +148,8 @@ impl ConsumerSettings {
         })
     }
 
-    /// Returns the pulled messages as views into the response. `None` if the filter rejects any of them, or the response cannot be retained.
+    /// Returns the pulled messages as views into the response. `None` if the filter rejects any of them, or
+    /// the response cannot be retained.
     pub(super) fn in_response(&self, body: &Bytes, queue: &MessageQueue) -> Option<Vec<BufferedMessage>> {
         if body.len() > (self.limits.bytes / KEPT_RESPONSE_DIVISOR).min(MAX_KEPT_RESPONSE) {
             return None;
@@ -169,7 +171,8 @@ impl fmt::Debug for ConsumerSettings {
     }
 }
 
-/// Runs the application callback named `setting`. A panic is caught and logged, so that it cannot kill a consumer task.
+/// Runs the application callback named `setting`. A panic is caught and logged, so that it cannot kill a
+/// consumer task.
 pub(super) fn guarded<T>(setting: &str, call: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(call))
         .inspect_err(|_| tracing::error!(setting, "a function of the application has panicked"))

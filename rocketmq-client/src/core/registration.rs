@@ -113,7 +113,8 @@ impl Registration {
         }
     }
 
-    /// Keeps the producer `member` registered at the brokers of `topic` until it ends. The topic must be valid.
+    /// Keeps the producer `member` registered at the brokers of `topic` until it ends. The topic must be
+    /// valid.
     pub(crate) fn keep_topic(self: &Arc<Self>, member: &ClientMember, topic: &Arc<str>, purpose: Purpose) {
         let Kept::Added { evicted } = member.topics().keep(topic, purpose) else { return };
         let group = &**member.group();
@@ -124,8 +125,8 @@ impl Registration {
         self.update();
     }
 
-    /// Waits until each of `brokers` can pass replies on to this client, or an attempt to register there has failed. They have to be
-    /// brokers of topics that are [kept](Self::keep_topic) for replies. Cancel safe.
+    /// Waits until each of `brokers` can pass replies on to this client, or an attempt to register there has
+    /// failed. They have to be brokers of topics that are [kept](Self::keep_topic) for replies. Cancel safe.
     pub(crate) async fn ready_for_replies(self: &Arc<Self>, brokers: impl IntoIterator<Item = Peer>) {
         let is_ready = |broker: &BrokerHandle, connection: Option<_>| {
             connection.is_some() && connection == self.registrar.transport.generation(&broker.peer)
@@ -161,8 +162,8 @@ impl Registration {
         }
     }
 
-    /// Removes a producer, and waits until `deadline` for its group to be unregistered, unless another producer has the group. Returns the
-    /// number of brokers that have confirmed it.
+    /// Removes a producer, and waits until `deadline` for its group to be unregistered, unless another
+    /// producer has the group. Returns the number of brokers that have confirmed it.
     pub(super) async fn leave(self: &Arc<Self>, member: &ClientMember, deadline: RequestDeadline) -> usize {
         self.update();
         let brokers = self.handles();

@@ -160,7 +160,8 @@ impl ClientSettings {
         Ok(Namespace::new(name))
     }
 
-    /// The instance `MQ_INST_x_y` with which the host of the first name server begins (`NameServerAddressUtils`).
+    /// The instance `MQ_INST_x_y` with which the host of the first name server begins
+    /// (`NameServerAddressUtils`).
     fn hosted_instance(&self) -> Option<&str> {
         let Ok(NameServerSource::Peers(peers)) = &self.name_servers else { return None };
         let (instance, _) = peers.first()?.as_str().split_once('.')?;

@@ -133,7 +133,8 @@ impl Shutdown {
     }
 }
 
-/// Closes `members` and waits until `deadline` for their operations in progress. Then stops those that are left.
+/// Closes `members` and waits until `deadline` for their operations in progress. Then stops those that are
+/// left.
 pub(super) async fn drain(members: &[ClientMember], deadline: RequestDeadline) -> ShutdownReport {
     members.iter().for_each(ClientMember::close);
     let in_progress = in_progress(members);

@@ -96,7 +96,8 @@ pub(super) async fn check_pop_retries(
 ) {
     let Some((group, topic)) = probe.group().zip(probe.topic()) else { return };
     let Some(right) = kind.right(&group, &topic) else { return };
-    // After access control, the broker refuses this ack because no topic has its queue (`AckMessageProcessor`).
+    // After access control, the broker refuses this ack because no topic has its queue
+    // (`AckMessageProcessor`).
     let ack = AckMessage {
         group: group.as_str().into(),
         topic: kind.topic_name(&group, &topic),

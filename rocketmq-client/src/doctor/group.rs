@@ -116,7 +116,8 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Vec<Findi
     Ok((group, findings))
 }
 
-/// The brokers that discard the messages that are sent back, or store them in queues that the retry topic lacks.
+/// The brokers that discard the messages that are sent back, or store them in queues that the retry topic
+/// lacks.
 async fn retry_queues(
     admin: &Admin,
     name: &str,
@@ -390,8 +391,8 @@ impl Look<'_> {
         })
     }
 
-    /// The topics of which each queue must have a known owner. Java's members own none while brokers tell them to use POP, and the
-    /// queues of static topics have other names at the members.
+    /// The topics of which each queue must have a known owner. Java's members own none while brokers tell
+    /// them to use POP, and the queues of static topics have other names at the members.
     fn divided_topics(&self) -> BTreeSet<&str> {
         if self.group.members.iter().any(|member| takes_a_share(&member.id) && member.report.is_err()) {
             return BTreeSet::new();

@@ -171,7 +171,8 @@ impl EmbeddedBroker {
         self.state.store.messages(topic).iter().map(|message| self.stored_message(&shared, message)).collect()
     }
 
-    /// Waits until `topic` has at least `count` messages, and returns all that are [`stored`](Self::stored). The topic need not exist yet.
+    /// Waits until `topic` has at least `count` messages, and returns all that are [`stored`](Self::stored).
+    /// The topic need not exist yet.
     ///
     /// # Errors
     ///

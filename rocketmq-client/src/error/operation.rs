@@ -22,7 +22,8 @@ pub enum OperationError {
     /// The transport failed.
     #[error("{} {}{}", .0.code_id(), .0.reason(), times(.0))]
     Transport(TransportError),
-    /// The peer responded with a status other than success. A name server without a route responds with code 17.
+    /// The peer responded with a status other than success. A name server without a route responds with
+    /// code 17.
     #[error("answered {code}{}{}{}", if remark.is_empty() { "" } else { ": " }, Excerpt::text(remark), long_group_hint(*code, remark))]
     Answer {
         /// The status code.

@@ -168,7 +168,8 @@ impl Group {
         }
     }
 
-    /// The number of failures. A program often prints an error that the client has logged, so the two are not added.
+    /// The number of failures. A program often prints an error that the client has logged, so the two are not
+    /// added.
     pub(super) fn count(&self) -> u64 {
         self.in_request_lines.all.max(self.in_error_texts.all)
     }

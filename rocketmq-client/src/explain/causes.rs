@@ -1,4 +1,5 @@
-//! The causes of failures, and their signs in a log. `tests/matrix` generates `docs/errors.md` from this module.
+//! The causes of failures, and their signs in a log. `tests/matrix` generates `docs/errors.md` from this
+//! module.
 
 use rocketmq_transport::Stage;
 

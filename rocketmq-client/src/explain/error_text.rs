@@ -57,8 +57,8 @@ fn find(line: &str) -> Option<(usize, &'static CodeText)> {
     coded.into_iter().chain(of_peers).chain(TEXTS.iter().filter_map(found)).min_by_key(|(at, _)| *at)
 }
 
-/// Reads a `SendError` or a `TransportError`: `KIND: SUBJECT to NAME ended in STAGE (CERTAINTY) after N ms of N ms (TIMES)…`. Released
-/// versions have no times.
+/// Reads a `SendError` or a `TransportError`: `KIND: SUBJECT to NAME ended in STAGE (CERTAINTY) after N ms of
+/// N ms (TIMES)…`. Released versions have no times.
 fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
     let (head, rest) = text.split_once(" ended in ")?;
     let (kind, subject) = head.rsplit_once(": ")?;

@@ -212,7 +212,8 @@ fn event(object: &Map<String, Value>) -> (&Map<String, Value>, Fields<'_>) {
     }
 }
 
-/// The first failure in the values: the line that a collector has wrapped, or an error that a program has logged.
+/// The first failure in the values: the line that a collector has wrapped, or an error that a program has
+/// logged.
 fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
     let mut found = Line::Other;
     for (name, value) in object {

@@ -1,4 +1,5 @@
-//! Joins the lines of indented JSON, as `jq` and the exports of log stores write it, so that an object counts as one line.
+//! Joins the lines of indented JSON, as `jq` and the exports of log stores write it, so that an object counts
+//! as one line.
 
 use serde::de::IgnoredAny;
 
@@ -9,7 +10,8 @@ use super::line::{self, Line};
 pub(super) struct Records<R: FnMut(u64, Line)> {
     report: R,
     number: u64,
-    /// The objects that have begun, the outermost first. An element of a list is an object of its own, so that no list is kept.
+    /// The objects that have begun, the outermost first. An element of a list is an object of its own, so
+    /// that no list is kept.
     open: Vec<OpenObject>,
 }
 

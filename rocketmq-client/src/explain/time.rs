@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 
 use super::fields::TIME;
 
-/// The time in the text before a message. Of several before the level, the last with a zone applies: collectors put theirs in
-/// front of the program's.
+/// The time in the text before a message. Of several before the level, the last with a zone applies:
+/// collectors put theirs in front of the program's.
 pub(super) fn find(prefix: &str) -> Option<Timestamp> {
     let prefix = (0..=prefix.len().min(MAX_PREFIX_BYTES)).rev().find_map(|end| prefix.get(..end))?;
     let level = [" WARN ", " ERROR ", " INFO "].into_iter().find_map(|level| prefix.find(level));

@@ -1,4 +1,5 @@
-//! The failures over time, for the page. Its size is bounded: neighbours in time are merged, and no count is lost.
+//! The failures over time, for the page. Its size is bounded: neighbours in time are merged, and no count is
+//! lost.
 
 use std::collections::HashMap;
 

@@ -22,11 +22,13 @@ pub(super) struct Warning {
     pub(super) party: Party,
     pub(super) group: Option<String>,
     pub(super) broker: Option<String>,
-    /// The cause that the line names, or else that of its error, or else the text of that error without its numbers.
+    /// The cause that the line names, or else that of its error, or else the text of that error without its
+    /// numbers.
     pub(super) cause: Option<String>,
     /// The cause of its error, if that is one of ours.
     pub(super) diagnosis: Option<&'static str>,
-    /// False if what looks like a failed call in its text is only one attempt, or an error of the application.
+    /// False if what looks like a failed call in its text is only one attempt, or an error of the
+    /// application.
     pub(super) may_report_failure: bool,
     /// The message with its fields.
     pub(super) text: String,
@@ -74,7 +76,8 @@ impl Warning {
         folded: Option<&str>,
     ) -> Self {
         let (words, usual_party, _) = kind;
-        // The other services of an application also "answer 503". Only a code shows that its error is one of ours.
+        // The other services of an application also "answer 503". Only a code shows that its error is one of
+        // ours.
         let may_be_ours = usual_party != Party::Application || text.contains("RMQ-");
         // This warning lists the errors of its queues in the message.
         let errors = if words == OFFSETS_FAILED { Some(text) } else { error };
@@ -146,8 +149,8 @@ fn has_plain_commands(remedy: &str) -> bool {
     })
 }
 
-/// Replaces numbers and ids, so that errors which differ only in them have one cause.
-/// A word ends at any other character than an ASCII letter, a digit or `-`, since Chinese text has no blanks around numbers.
+/// Replaces numbers and ids, so that errors which differ only in them have one cause. A word ends at any
+/// other character than an ASCII letter, a digit or `-`, since Chinese text has no blanks around numbers.
 fn without_numbers(text: &str) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
     let parts = text.split_inclusive(is_separator).flat_map(|part| {

@@ -70,7 +70,8 @@ impl WarningGroups {
 }
 
 impl WarningGroup {
-    /// The number of events or of waiting messages. A state is logged once, however many messages it holds up.
+    /// The number of events or of waiting messages. A state is logged once, however many messages it holds
+    /// up.
     pub(super) fn size(&self) -> u64 {
         self.count.max(self.lag.unwrap_or(0))
     }

@@ -8,8 +8,8 @@ pub(super) const fn start_of_month(time_ms: u64) -> u64 {
 
 /// The day of the month, from 0, of the `days`-th day since the Unix epoch (proleptic Gregorian calendar).
 const fn day_of_month(days: u64) -> u64 {
-    // If years begin on 1 March, a leap day is the last day of its year, and the lengths of months follow a linear
-    // formula.
+    // If years begin on 1 March, a leap day is the last day of its year, and the lengths of months follow a
+    // linear formula.
     let day_of_era = (days + DAYS_TO_EPOCH) % DAYS_AN_ERA;
     let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);

@@ -12,7 +12,8 @@ pub(crate) use self::{
     format::COMPRESSED,
 };
 
-/// Which bodies a producer compresses ([`ProducerBuilder::compression`](crate::ProducerBuilder::compression)), and how.
+/// Which bodies a producer compresses
+/// ([`ProducerBuilder::compression`](crate::ProducerBuilder::compression)), and how.
 ///
 /// The default matches the Java client: zlib for bodies of 4 KiB or more. Go and Python consumers [cannot
 /// read the other formats](CompressionFormat).

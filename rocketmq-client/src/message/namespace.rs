@@ -59,7 +59,8 @@ fn split(name: &str) -> (&str, &str) {
     name.split_at(kind.map_or(0, str::len))
 }
 
-/// Whether a topic or a group belongs to the brokers, and is the same in all namespaces (`TopicValidator`, `MixAll`).
+/// Whether a topic or a group belongs to the brokers, and is the same in all namespaces (`TopicValidator`,
+/// `MixAll`).
 fn is_shared(name: &str) -> bool {
     SHARED_TOPICS.contains(&name)
         || SHARED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))

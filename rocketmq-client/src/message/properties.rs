@@ -23,17 +23,20 @@ pub(crate) const TIMER_DELAY_SEC: &str = "TIMER_DELAY_SEC";
 pub(crate) const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
 /// The properties with which this client sets a delay.
 pub(crate) const DELAYS: [&str; 3] = [DELAY, TIMER_DELAY_MS, TIMER_DELIVER_MS];
-/// The property for the delivery time at hosted services of version 4, in milliseconds since the Unix epoch. Apache's brokers ignore it.
+/// The property for the delivery time at hosted services of version 4, in milliseconds since the Unix epoch.
+/// Apache's brokers ignore it.
 pub(crate) const START_DELIVER_TIME: &str = "__STARTDELIVERTIME";
 /// The property in which a broker records the consumer group of a retried message.
 pub(crate) const ORIGIN_GROUP: &str = "ORIGIN_GROUP";
 /// The property for the priority.
 pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
-/// The property for the light message queues (LMQ) that get the message besides its topic, separated by commas.
+/// The property for the light message queues (LMQ) that get the message besides its topic, separated by
+/// commas.
 pub(crate) const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
 /// The property for the lite topic that gets the message besides its parent topic.
 pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
-/// The properties that applications may set, and by which a broker decides where or when a message is delivered. It ignores them in a batch.
+/// The properties that applications may set, and by which a broker decides where or when a message is
+/// delivered. It ignores them in a batch.
 pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, START_DELIVER_TIME];
 /// The property for the key by which a producer has selected the queue.
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
@@ -75,8 +78,8 @@ pub(crate) const TRACE_ON: &str = "TRACE_ON";
 /// The property for the handle with which a message is acknowledged. Only brokers set it.
 pub(crate) const POP_CK: &str = "POP_CK";
 
-/// Appends an entry. Several values are separated by [`KEY_SEPARATOR`]. Every entry ends with [`VALUE_END`], including
-/// the last one, as brokers have written it since 5.2.0.
+/// Appends an entry. Several values are separated by [`KEY_SEPARATOR`]. Every entry ends with [`VALUE_END`],
+/// including the last one, as brokers have written it since 5.2.0.
 pub(crate) fn push<'v>(text: &mut String, name: &str, values: impl IntoIterator<Item = &'v str>) {
     text.push_str(name);
     text.push(NAME_END);

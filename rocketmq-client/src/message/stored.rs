@@ -49,7 +49,8 @@ pub(crate) type BorrowedRecord<'a> = StoredRecord<&'a [u8], &'a [u8]>;
 
 /// The records of a body, in order.
 ///
-/// A corrupt record is an error and does not affect the others, unless its length is corrupt: then it is the last one.
+/// A corrupt record is an error and does not affect the others, unless its length is corrupt: then it is the
+/// last one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredRecords(RecordSlices);
 

@@ -54,15 +54,15 @@ impl fmt::Debug for UniqueKey {
     }
 }
 
-/// Generates ids that are unique over all clients: 32 hexadecimal digits of address, process, generator, time and
-/// counter, in a format that Java's tools can parse.
+/// Generates ids that are unique over all clients: 32 hexadecimal digits of address, process, generator, time
+/// and counter, in a format that Java's tools can parse.
 #[derive(Debug)]
 pub(crate) struct UniqueKeys {
     /// The template for ids, with the address (4 bytes), process id (2) and generator (4) filled in. The time
     /// and counter are zero.
     pattern: UniqueKey,
-    /// Milliseconds since the Unix epoch at `started`. Later times come from the monotonic clock, so that a wall clock
-    /// that is set back does not repeat an id.
+    /// Milliseconds since the Unix epoch at `started`. Later times come from the monotonic clock, so that a
+    /// wall clock that is set back does not repeat an id.
     origin_ms: u64,
     started: Instant,
     counter: AtomicU16,
@@ -77,8 +77,8 @@ impl UniqueKeys {
         Self::new(address, discriminator, origin)
     }
 
-    /// Creates a generator at `address`. `discriminator` distinguishes the generators of a process; `origin` is the
-    /// time since the Unix epoch.
+    /// Creates a generator at `address`. `discriminator` distinguishes the generators of a process; `origin`
+    /// is the time since the Unix epoch.
     pub(crate) fn new(address: IpAddr, discriminator: u32, origin: Duration) -> Self {
         let address = match address {
             IpAddr::V4(address) => address,

@@ -119,11 +119,13 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
-    /// Never returned: [`Producer::submit`](crate::Producer::submit) also takes messages without a sharding key.
+    /// Never returned: [`Producer::submit`](crate::Producer::submit) also takes messages without a sharding
+    /// key.
     #[deprecated(note = "`submit` also takes messages without a sharding key")]
     #[error("a submitted message needs a sharding key")]
     ShardingKeyMissing,
-    /// The name of a light message queue in the property `INNER_MULTI_DISPATCH` contains `/` or `\`. Brokers use it as the name of a folder.
+    /// The name of a light message queue in the property `INNER_MULTI_DISPATCH` contains `/` or `\`. Brokers
+    /// use it as the name of a folder.
     #[error("a name in the {LIGHT_QUEUES} property contains a slash or a backslash")]
     LightQueueName,
     /// The producer's [selector](crate::ProducerBuilder::queue_selector) could not select a queue for the
@@ -263,8 +265,8 @@ const MAX_CONSUMER_GROUP: usize = 255;
 /// The longest topic names that brokers accept: for ordinary topics, and for retry and dead-letter topics.
 const MAX_TOPIC: usize = 127;
 const MAX_TOPIC_OF_GROUP: usize = 255;
-/// The longest properties that brokers accept (32,767 bytes), less 512 bytes for those they add: region, trace switch,
-/// cluster, and the real topic and queue of a delayed message.
+/// The longest properties that brokers accept (32,767 bytes), less 512 bytes for those they add: region,
+/// trace switch, cluster, and the real topic and queue of a delayed message.
 const MAX_PROPERTIES: usize = 32_767 - 512;
 /// Maximum characters of an invalid name in an error.
 const MAX_SHOWN: usize = 100;

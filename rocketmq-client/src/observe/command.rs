@@ -11,7 +11,8 @@ pub(crate) fn map_commands(text: &str, change: impl Fn(&str) -> String) -> Strin
     parts.collect::<Vec<_>>().join("`")
 }
 
-/// Fills the placeholders of one command. Values come from peers and logs, so a placeholder stays unless its value is a plain name.
+/// Fills the placeholders of one command. Values come from peers and logs, so a placeholder stays unless its
+/// value is a plain name.
 pub(crate) fn fill(command: &str, values: &[(&str, Option<&str>)]) -> String {
     let mut words = Vec::new();
     for word in command.split(' ') {

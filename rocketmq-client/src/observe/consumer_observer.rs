@@ -27,7 +27,8 @@ struct ObservedConsumer {
     metrics: ConsumerMetrics,
 }
 
-/// An operation that has begun. If it is dropped before its [`end`](Self::end), it was cancelled and is not measured.
+/// An operation that has begun. If it is dropped before its [`end`](Self::end), it was cancelled and is not
+/// measured.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct ObservedOperation<'a> {

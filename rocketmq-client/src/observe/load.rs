@@ -27,7 +27,8 @@ use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 #[non_exhaustive]
 #[doc(alias("lag", "slow consumer"))]
 pub struct ConsumerLoad {
-    /// What messages have waited for during most of the period. A consumer that is catching up has a bottleneck, too.
+    /// What messages have waited for during most of the period. A consumer that is catching up has a
+    /// bottleneck, too.
     pub bottleneck: Bottleneck,
     /// Whether the lag has grown for the last minute.
     pub is_falling_behind: bool,
@@ -46,7 +47,8 @@ pub struct ConsumerLoad {
     pub lag_growth: Option<i64>,
     /// How many handlers were running, on average.
     pub busy_handlers: usize,
-    /// How many handlers may run at once. Zero if the application calls `receive`, or the number is not known.
+    /// How many handlers may run at once. Zero if the application calls `receive`, or the number is not
+    /// known.
     pub max_handlers: usize,
     /// The mean handler time per message. A batch's time is divided among its messages. `None` if no handler
     /// has completed.

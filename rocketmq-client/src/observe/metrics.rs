@@ -278,7 +278,8 @@ fn describe() {
     describe_counter!(CONSUMED, Unit::Count, "Messages that were passed to the application");
 }
 
-/// The number of topics whose handles a producer keeps. The recorder has the values, so registering a topic again loses nothing.
+/// The number of topics whose handles a producer keeps. The recorder has the values, so registering a topic
+/// again loses nothing.
 const MAX_TOPICS: usize = 256;
 
 const OPERATION_DURATION: &str = "messaging.client.operation.duration";

@@ -130,7 +130,8 @@ fn is_traced(context: &Context) -> bool {
     context.span().span_context().is_valid()
 }
 
-/// Uses W3C Trace Context unless the application has set a propagator, since OpenTelemetry's default carries nothing.
+/// Uses W3C Trace Context unless the application has set a propagator, since OpenTelemetry's default carries
+/// nothing.
 fn with_propagator<T>(mut function: impl FnMut(&dyn TextMapPropagator) -> T) -> T {
     get_text_map_propagator(|global| match global.fields().next() {
         Some(_) => function(global),

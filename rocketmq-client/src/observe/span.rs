@@ -16,7 +16,8 @@ pub(crate) fn is_enabled() -> bool {
         || log::log_enabled!(target: TARGET, log::Level::Debug)
 }
 
-/// Creates a span, at the level `DEBUG` unless `at` is `INFO`. Its name is the type of the operation, since it has to be a constant.
+/// Creates a span, at the level `DEBUG` unless `at` is `INFO`. Its name is the type of the operation, since
+/// it has to be a constant.
 macro_rules! span {
     (at $level:expr, $($rest:tt)*) => {
         if $level == Level::INFO { span!(INFO, $($rest)*) } else { span!(DEBUG, $($rest)*) }

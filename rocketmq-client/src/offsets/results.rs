@@ -178,7 +178,8 @@ impl OffsetsError {
         self.0.stage
     }
 
-    /// Whether a broker may have carried out the operation for a failed queue. Other queues may have succeeded.
+    /// Whether a broker may have carried out the operation for a failed queue. Other queues may have
+    /// succeeded.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         self.0.certainty

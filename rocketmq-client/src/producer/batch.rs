@@ -1,6 +1,8 @@
 //! Sending several messages in one request.
 //!
-//! `split` sends the lists that the application passes to `send_batch` and `send_batches`. The other modules send the batches that the producer collects itself: `auto` is the entry point for `send`, `unordered` and `ordered` are the sending tasks, and both tasks use `request` and `sending`.
+//! `split` sends the lists that the application passes to `send_batch` and `send_batches`. The other modules
+//! send the batches that the producer collects itself: `auto` is the entry point for `send`, `unordered` and
+//! `ordered` are the sending tasks, and both tasks use `request` and `sending`.
 
 pub(super) mod auto;
 pub(super) mod ordered;

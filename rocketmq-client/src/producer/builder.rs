@@ -37,7 +37,8 @@ use crate::{
     observe::ProducerMetrics,
 };
 
-/// A builder for a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder) and [`Client::producer`](crate::Client::producer).
+/// A builder for a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder)
+/// and [`Client::producer`](crate::Client::producer).
 ///
 /// The [client settings](#client-settings), such as `namesrv` and `signer`, apply only to a builder from
 /// `Producer::builder`. On a builder from `Client::producer`, they make [`build`](Self::build) fail.
@@ -108,13 +109,15 @@ impl ProducerBuilder {
         }
     }
 
-    /// Adds topics whose routes [`Producer::start`](crate::Producer::start) looks up. For a name in a `&String`, pass `name.as_str()`.
+    /// Adds topics whose routes [`Producer::start`](crate::Producer::start) looks up. For a name in a
+    /// `&String`, pass `name.as_str()`.
     pub fn topics<T: Into<Arc<str>>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.topics.extend(topics.into_iter().map(Into::into));
         self
     }
 
-    /// Sets the time budget of a send, which covers the route lookup, all attempts and the backoff between them. Default 3 s. [`Duration::MAX`] means no limit.
+    /// Sets the time budget of a send, which covers the route lookup, all attempts and the backoff between
+    /// them. Default 3 s. [`Duration::MAX`] means no limit.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -122,65 +125,90 @@ impl ProducerBuilder {
 
     /// Sets the maximum number of requests per send, including hedged requests. Minimum 1.
     ///
-    /// The default is 3, not counting requests that a busy broker refuses: the send retries those until its timeout. An explicit limit counts them too.
+    /// The default is 3, not counting requests that a busy broker refuses: the send retries those until its
+    /// timeout. An explicit limit counts them too.
     ///
-    /// A failed dial does not count, because the broker received no request. The send redials with backoff until its timeout, so it survives a restart of the only broker. With a limit of 1, however, the first failed dial fails the send, unless the broker has moved to another address. The same rules apply to throttled requests (status 215) and to route lookups that reach no name server.
+    /// A failed dial does not count, because the broker received no request. The send redials with backoff
+    /// until its timeout, so it survives a restart of the only broker. With a limit of 1, however, the first
+    /// failed dial fails the send, unless the broker has moved to another address. The same rules apply to
+    /// throttled requests (status 215) and to route lookups that reach no name server.
     ///
-    /// The backoff after a busy broker's refusal starts at 100 ms and doubles up to a fifth of the timeout (clamped to between 1 and 5 s), with jitter. A final request is made just before the deadline.
+    /// The backoff after a busy broker's refusal starts at 100 ms and doubles up to a fifth of the timeout
+    /// (clamped to between 1 and 5 s), with jitter. A final request is made just before the deadline.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// Sets whether a send may be retried or hedged while its outcome is unknown. Default [`Duplicates::Allow`].
+    /// Sets whether a send may be retried or hedged while its outcome is unknown. Default
+    /// [`Duplicates::Allow`].
     #[doc(alias("at-least-once", "at-most-once"))]
     pub const fn duplicates(mut self, duplicates: Duplicates) -> Self {
         self.duplicates = duplicates;
         self
     }
 
-    /// Sets how long an attempt may run before it is hedged, that is, before the producer also sends the message to another broker. Default [`Duration::MAX`]. The effective value is at most two thirds of the send's remaining time.
+    /// Sets how long an attempt may run before it is hedged, that is, before the producer also sends the
+    /// message to another broker. Default [`Duration::MAX`]. The effective value is at most two thirds of the
+    /// send's remaining time.
     ///
-    /// The earlier attempt continues until the send's deadline, and the first confirmation wins. An attempt is not hedged while all other brokers are just as slow, while its write is making progress, or if duplicates are forbidden. Timer messages and transactions are hedged only if you set this timeout.
+    /// The earlier attempt continues until the send's deadline, and the first confirmation wins. An attempt
+    /// is not hedged while all other brokers are just as slow, while its write is making progress, or if
+    /// duplicates are forbidden. Timer messages and transactions are hedged only if you set this timeout.
     ///
-    /// The hedged request goes to a broker whose latency is less than half the time that the attempt has waited, or to a broker without recent sends. The receipt lists all attempts, with the confirmed one last.
+    /// The hedged request goes to a broker whose latency is less than half the time that the attempt has
+    /// waited, or to a broker without recent sends. The receipt lists all attempts, with the confirmed one
+    /// last.
     ///
-    /// If a saturated connection has not started to write the request after this timeout, or after half of the send's remaining time, the request is withdrawn and sent to such a broker instead. A queued request whose response would arrive too late lets newer requests go first (load shedding).
+    /// If a saturated connection has not started to write the request after this timeout, or after half of
+    /// the send's remaining time, the request is withdrawn and sent to such a broker instead. A queued
+    /// request whose response would arrive too late lets newer requests go first (load shedding).
     pub const fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
     }
 
-    /// Sets whether a send waits or fails when no broker accepts connections, or when it needs a route and no name server is reachable. Default [`WhenUnreachable::Wait`].
+    /// Sets whether a send waits or fails when no broker accepts connections, or when it needs a route and no
+    /// name server is reachable. Default [`WhenUnreachable::Wait`].
     pub const fn when_unreachable(mut self, when_unreachable: WhenUnreachable) -> Self {
         self.when_unreachable = when_unreachable;
         self
     }
 
-    /// Sets the maximum body size in bytes. Default 4 MiB, which is also the brokers' default. It must be less than the transport's `max_frame_bytes`.
+    /// Sets the maximum body size in bytes. Default 4 MiB, which is also the brokers' default. It must be
+    /// less than the transport's `max_frame_bytes`.
     pub const fn max_message_size(mut self, bytes: usize) -> Self {
         self.max_message_size = bytes;
         self
     }
 
-    /// Sets how a [sharding key](Message::with_sharding_key) maps to a queue, for all kinds of sends and for [`submit`](crate::Producer::submit). Default [`QueueSelector::JavaString`]. Replaces [`select_queue`](Self::select_queue).
+    /// Sets how a [sharding key](Message::with_sharding_key) maps to a queue, for all kinds of sends and for
+    /// [`submit`](crate::Producer::submit). Default [`QueueSelector::JavaString`]. Replaces
+    /// [`select_queue`](Self::select_queue).
     ///
-    /// If the selector needs a numeric key and cannot parse the message's key, the message is not sent and fails with [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
+    /// If the selector needs a numeric key and cannot parse the message's key, the message is not sent and
+    /// fails with [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
     pub fn queue_selector(mut self, selector: QueueSelector) -> Self {
         self.key_routing = KeyRouting::Selector(selector);
         self
     }
 
-    /// Sets a function that selects the queue of a [sharding key](Message::with_sharding_key), as Java's `MessageQueueSelector` does. Replaces
-    /// [`queue_selector`](Self::queue_selector).
+    /// Sets a function that selects the queue of a [sharding key](Message::with_sharding_key), as Java's
+    /// `MessageQueueSelector` does. Replaces [`queue_selector`](Self::queue_selector).
     ///
-    /// The function receives the key and the topic's writable queues, and returns an index into that list. The list is never empty and is sorted as in Java: by broker name and then by queue id, unless the topic has a fixed queue order. For a static topic, the list contains all queue ids, and the broker names are meaningless.
+    /// The function receives the key and the topic's writable queues, and returns an index into that list.
+    /// The list is never empty and is sorted as in Java: by broker name and then by queue id, unless the
+    /// topic has a fixed queue order. For a static topic, the list contains all queue ids, and the broker
+    /// names are meaningless.
     ///
-    /// The function can be called several times for a message, or once for a batch. It should not block, and should return the same index for the
-    /// same arguments. It is not called for a message without a key, or with [`SendOptions::queue`](crate::SendOptions::queue).
+    /// The function can be called several times for a message, or once for a batch. It should not block, and
+    /// should return the same index for the same arguments. It is not called for a message without a key, or
+    /// with [`SendOptions::queue`](crate::SendOptions::queue).
     ///
-    /// If the function panics or returns an index that is out of bounds, or if the topic has more than 65,535 queues, the message is not sent and fails with [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
+    /// If the function panics or returns an index that is out of bounds, or if the topic has more than 65,535
+    /// queues, the message is not sent and fails with
+    /// [`MessageError::QueueSelection`](crate::MessageError::QueueSelection).
     ///
     /// # Examples
     ///
@@ -201,32 +229,56 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sends a time-based [`Delay`](crate::Delay) in the `__STARTDELIVERTIME` property, which hosted version 4 services expect. By default, the producer uses the timer properties of version 5, and does not send such messages to older brokers.
+    /// Sends a time-based [`Delay`](crate::Delay) in the `__STARTDELIVERTIME` property, which hosted version
+    /// 4 services expect. By default, the producer uses the timer properties of version 5, and does not send
+    /// such messages to older brokers.
     ///
-    /// **Apache's brokers ignore this property and deliver the message immediately.** [`Delay::After`](crate::Delay::After) counts from the start of the send, by the local clock. Such a message cannot be recalled. Delay levels are not affected.
+    /// **Apache's brokers ignore this property and deliver the message immediately.**
+    /// [`Delay::After`](crate::Delay::After) counts from the start of the send, by the local clock. Such a
+    /// message cannot be recalled. Delay levels are not affected.
     #[doc(alias("__STARTDELIVERTIME"))]
     pub const fn start_deliver_time(mut self) -> Self {
         self.start_deliver_time = true;
         self
     }
 
-    /// Enables compression of message bodies, for example with `Compression::default()` or [`CompressionFormat::Lz4`](crate::CompressionFormat::Lz4). It is off by default, because compressing a body takes longer than sending it over a fast network. The Java client compresses bodies of 4 KiB or more. Go and Python consumers [read only zlib](crate::CompressionFormat).
+    /// Enables compression of message bodies, for example with `Compression::default()` or
+    /// [`CompressionFormat::Lz4`](crate::CompressionFormat::Lz4). It is off by default, because compressing a
+    /// body takes longer than sending it over a fast network. The Java client compresses bodies of 4 KiB or
+    /// more. Go and Python consumers [read only zlib](crate::CompressionFormat).
     ///
-    /// A body is sent compressed if it is at least [`Compression::min_bytes`] long and compression shrinks it. `max_message_size` applies to the uncompressed size. Consumers decompress bodies automatically. Batches are not compressed, because the broker has to split them into messages.
+    /// A body is sent compressed if it is at least [`Compression::min_bytes`] long and compression shrinks
+    /// it. `max_message_size` applies to the uncompressed size. Consumers decompress bodies automatically.
+    /// Batches are not compressed, because the broker has to split them into messages.
     ///
-    /// Compression counts towards the send's timeout, as [`Stage::Admission`](rocketmq_transport::Stage::Admission). Bodies over 16 KiB are compressed on tokio's blocking threads, at most one per processor, so that other tasks can run. A thread finishes its body even if the send times out or is cancelled.
+    /// Compression counts towards the send's timeout, as
+    /// [`Stage::Admission`](rocketmq_transport::Stage::Admission). Bodies over 16 KiB are compressed on
+    /// tokio's blocking threads, at most one per processor, so that other tasks can run. A thread finishes
+    /// its body even if the send times out or is cancelled.
     pub fn compression(mut self, compression: impl Into<Compression>) -> Self {
         self.compression = Some(compression.into());
         self
     }
 
-    /// Sets the function that handles transaction checks, which a broker sends when a transaction stays undecided for some time. The function receives the half message and returns the transaction's state. By default there is no checker, so other producers of the group have to decide. It is not called for a transaction that this producer still holds open, or has recently committed or rolled back.
+    /// Sets the function that handles transaction checks, which a broker sends when a transaction stays
+    /// undecided for some time. The function receives the half message and returns the transaction's state.
+    /// By default there is no checker, so other producers of the group have to decide. It is not called for a
+    /// transaction that this producer still holds open, or has recently committed or rolled back.
     ///
-    /// The broker may ask any producer of the group, so the transaction may belong to another process, running or not. **That process may still be writing to the database, so return `Unknown` if you find no row for a recent message.** By default, the broker checks up to 15 times and then discards the message.
+    /// The broker may ask any producer of the group, so the transaction may belong to another process,
+    /// running or not. **That process may still be writing to the database, so return `Unknown` if you find
+    /// no row for a recent message.** By default, the broker checks up to 15 times and then discards the
+    /// message.
     ///
-    /// To receive checks, the producer stays registered with all brokers of its topics, however long it is idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has run, and the last 1,024 other topics that it sent to.
+    /// To receive checks, the producer stays registered with all brokers of its topics, however long it is
+    /// idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has
+    /// run, and the last 1,024 other topics that it sent to.
     ///
-    /// Each check runs in its own task, limited by the transport's [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out, the transaction stays undecided. Checks run concurrently until their message bodies total 32 MiB. Further checks wait, and the wait counts towards that timeout. Checks beyond [`peer_request_limit`](TransportConfig::peer_request_limit) are dropped with a warning.
+    /// Each check runs in its own task, limited by the transport's
+    /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out,
+    /// the transaction stays undecided. Checks run concurrently until their message bodies total 32 MiB.
+    /// Further checks wait, and the wait counts towards that timeout. Checks beyond
+    /// [`peer_request_limit`](TransportConfig::peer_request_limit) are dropped with a warning.
     ///
     /// # Examples
     ///
@@ -261,16 +313,20 @@ impl ProducerBuilder {
         self
     }
 
-    /// Combines concurrent sends into one request, within the limits of `batch`. By default, each message is sent in its own request. See [`AutoBatch`] for details.
+    /// Combines concurrent sends into one request, within the limits of `batch`. By default, each message is
+    /// sent in its own request. See [`AutoBatch`] for details.
     #[doc(alias("CPU time", "throughput"))]
     pub const fn auto_batch(mut self, batch: AutoBatch) -> Self {
         self.auto_batch = Some(batch);
         self
     }
 
-    /// Sets a hook that can modify each message before it is sent, for example to add a property, like Java's `SendMessageHook`. Default: none.
+    /// Sets a hook that can modify each message before it is sent, for example to add a property, like Java's
+    /// `SendMessageHook`. Default: none.
     ///
-    /// The hook is called once per message, regardless of the number of attempts. It runs in the send's tracing span if that span is enabled, and otherwise in the caller's span. It should not block. A panic propagates to the caller of the send.
+    /// The hook is called once per message, regardless of the number of attempts. It runs in the send's
+    /// tracing span if that span is enabled, and otherwise in the caller's span. It should not block. A panic
+    /// propagates to the caller of the send.
     ///
     /// # Examples
     ///
@@ -289,9 +345,13 @@ impl ProducerBuilder {
         self
     }
 
-    /// Limits the sends in flight, by number and by total body size. Further sends wait in FIFO order, within their timeouts. Under overload, a send that could no longer be confirmed in time lets newer sends go first. Default: no limit.
+    /// Limits the sends in flight, by number and by total body size. Further sends wait in FIFO order, within
+    /// their timeouts. Under overload, a send that could no longer be confirmed in time lets newer sends go
+    /// first. Default: no limit.
     ///
-    /// Without this limit, sends that exceed the limits of the [`TransportConfig`] fail immediately, so that a service can shed load. With a lower limit here, the application can start any number of sends concurrently. A batch counts as one send, and a message that is larger than the limit is sent alone.
+    /// Without this limit, sends that exceed the limits of the [`TransportConfig`] fail immediately, so that
+    /// a service can shed load. With a lower limit here, the application can start any number of sends
+    /// concurrently. A batch counts as one send, and a message that is larger than the limit is sent alone.
     ///
     /// # Examples
     ///
@@ -308,9 +368,13 @@ impl ProducerBuilder {
         self
     }
 
-    /// Limits the unfinished [submitted](crate::Producer::submit) messages, by number (`requests`) and by total size including properties. Further calls wait for capacity in FIFO order. Default 16,384 messages and 32 MiB, minimum 1.
+    /// Limits the unfinished [submitted](crate::Producer::submit) messages, by number (`requests`) and by
+    /// total size including properties. Further calls wait for capacity in FIFO order. Default 16,384
+    /// messages and 32 MiB, minimum 1.
     ///
-    /// A message that is larger than the limit is accepted once all others have finished. This setting bounds memory use. Even below it, `submit` accepts only what the brokers can store within the [`timeout`](Self::timeout).
+    /// A message that is larger than the limit is accepted once all others have finished. This setting bounds
+    /// memory use. Even below it, `submit` accepts only what the brokers can store within the
+    /// [`timeout`](Self::timeout).
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
         self
@@ -401,12 +465,14 @@ impl ProducerBuilder {
         self.set_client("namesrv", |client| client.parse_name_servers(list))
     }
 
-    /// Sets the name servers from the environment, as [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env) does.
+    /// Sets the name servers from the environment, as
+    /// [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env) does.
     pub fn namesrv_from_env(self) -> Self {
         self.set_client("namesrv_from_env", ClientSettings::read_name_servers)
     }
 
-    /// Sets a URL that returns the name servers, as [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url) does.
+    /// Sets a URL that returns the name servers, as
+    /// [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url) does.
     ///
     /// Requires the `http-discovery` feature.
     #[cfg(feature = "http-discovery")]
@@ -419,7 +485,8 @@ impl ProducerBuilder {
         self.set_client("name_servers", |client| client.set_name_servers(peers))
     }
 
-    /// Sets where brokers can be reached, as [`ClientBuilder::address_map`](crate::ClientBuilder::address_map) does.
+    /// Sets where brokers can be reached, as
+    /// [`ClientBuilder::address_map`](crate::ClientBuilder::address_map) does.
     pub fn address_map(self, list: &str) -> Self {
         self.set_client("address_map", |client| client.addresses = AddressTranslation::parse(list))
     }
@@ -434,22 +501,26 @@ impl ProducerBuilder {
         self.set_client("translate_addresses", |client| client.addresses = Ok(addresses))
     }
 
-    /// Sets the namespace of topics and groups, as [`ClientBuilder::namespace`](crate::ClientBuilder::namespace) does.
+    /// Sets the namespace of topics and groups, as
+    /// [`ClientBuilder::namespace`](crate::ClientBuilder::namespace) does.
     pub fn namespace(self, name: impl Into<String>) -> Self {
         self.set_client("namespace", |client| client.namespace = Some(name.into()))
     }
 
-    /// Sets the namespace of requests, as [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2) does.
+    /// Sets the namespace of requests, as [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2)
+    /// does.
     pub fn namespace_v2(self, name: impl Into<String>) -> Self {
         self.set_client("namespace_v2", |client| client.namespace_v2 = Some(name.into()))
     }
 
-    /// Sets the instance name in the client id, as [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name) does.
+    /// Sets the instance name in the client id, as
+    /// [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name) does.
     pub fn instance_name(self, name: impl Into<String>) -> Self {
         self.set_client("instance_name", |client| client.instance_name = Some(name.into()))
     }
 
-    /// Sets the header encoding, as [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding) does.
+    /// Sets the header encoding, as [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding)
+    /// does.
     pub fn header_encoding(self, encoding: HeaderEncoding) -> Self {
         self.set_client("header_encoding", |client| client.encoding = Some(encoding))
     }
@@ -478,13 +549,15 @@ impl ProducerBuilder {
         self.set_client("tls", |client| client.tls = Some(tls))
     }
 
-    /// Writes a trace record for each message to `topic`, as [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic) does.
+    /// Writes a trace record for each message to `topic`, as
+    /// [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic) does.
     pub fn trace_topic(self, topic: impl Into<Arc<str>>) -> Self {
         let topic = topic.into();
         self.set_client("trace_topic", |client| client.trace_topic = Some(topic))
     }
 
-    /// Adds the trace context to each message, as [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
+    /// Adds the trace context to each message, as
+    /// [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
     ///
     /// Requires the `opentelemetry` feature.
     #[cfg(feature = "opentelemetry")]

@@ -6,19 +6,29 @@ use super::state::ProducerState;
 
 /// Sends messages. Clones are cheap and share the same producer.
 ///
-/// Each send has one time budget, which covers the route lookup, all attempts and the backoff between them. If an attempt does not reach its broker, or the broker cannot take the message, the send is retried at another broker. An attempt with an unknown outcome is retried, and a slow attempt is [hedged](crate::ProducerBuilder::attempt_timeout), only if [`Duplicates`](crate::Duplicates) allows it.
+/// Each send has one time budget, which covers the route lookup, all attempts and the backoff between them.
+/// If an attempt does not reach its broker, or the broker cannot take the message, the send is retried at
+/// another broker. An attempt with an unknown outcome is retried, and a slow attempt is
+/// [hedged](crate::ProducerBuilder::attempt_timeout), only if [`Duplicates`](crate::Duplicates) allows it.
 ///
-/// Sends go to healthy brokers in round-robin order. The following brokers are avoided, unless no other broker can take the message:
+/// Sends go to healthy brokers in round-robin order. The following brokers are avoided, unless no other
+/// broker can take the message:
 ///
-/// - A broker that does not respond for 550 ms, or cannot be connected to, is avoided until it responds again. It is probed every 2 s.
+/// - A broker that does not respond for 550 ms, or cannot be connected to, is avoided until it responds
+///   again. It is probed every 2 s.
 /// - A broker that refuses messages is avoided for 2 s, and for up to 30 s if this recurs.
 /// - A broker that is much slower than another gets only occasional sends, at least one every 30 s.
 ///
 /// The producer's `Debug` output lists the brokers of the first two kinds.
 ///
-/// A producer can be used from several runtimes at once, for example from a static. Its connections, heartbeats and route lookups run on one runtime, which [`ProducerBuilder::runtime`](crate::ProducerBuilder::runtime) selects. If that runtime shuts down, they move to the next caller's runtime, as with a [`Transport`](rocketmq_transport::Transport). Timeouts and the shutdown bound use the clock of the caller's runtime.
+/// A producer can be used from several runtimes at once, for example from a static. Its connections,
+/// heartbeats and route lookups run on one runtime, which
+/// [`ProducerBuilder::runtime`](crate::ProducerBuilder::runtime) selects. If that runtime shuts down, they
+/// move to the next caller's runtime, as with a [`Transport`](rocketmq_transport::Transport). Timeouts and
+/// the shutdown bound use the clock of the caller's runtime.
 ///
-/// Dropping the last handle closes the connections and stops the background tasks, unless other handles or producers still use the [`Client`](crate::Client).
+/// Dropping the last handle closes the connections and stops the background tasks, unless other handles or
+/// producers still use the [`Client`](crate::Client).
 ///
 /// # Examples
 ///

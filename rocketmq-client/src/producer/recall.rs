@@ -35,7 +35,9 @@ pub enum RecallError {
     /// The broker that has stored the message is not in the route of its topic, or has no master.
     #[error("the topic's route lists no master for broker {}", Excerpt::name(.0))]
     NoSuchBroker(String),
-    /// The broker did not confirm the recall. Brokers older than 5.3.2 are not sent the request ([`OperationError::Unsupported`]). Status 16 means that the broker does not allow recalls, and status 604 that the message is already due.
+    /// The broker did not confirm the recall. Brokers older than 5.3.2 are not sent the request
+    /// ([`OperationError::Unsupported`]). Status 16 means that the broker does not allow recalls, and status
+    /// 604 that the message is already due.
     #[error("{} ({}){}", .0, .0.certainty(), hint(.0.error()))]
     Broker(PeerFailure),
     /// The producer was shut down, and the message was not recalled.
@@ -74,7 +76,8 @@ impl RecallError {
         }
     }
 
-    /// The stage in which the last request failed, or [`Stage::Route`] if no request was made. For [`Interrupted`](Self::Interrupted), this is the furthest stage that the request may have reached.
+    /// The stage in which the last request failed, or [`Stage::Route`] if no request was made. For
+    /// [`Interrupted`](Self::Interrupted), this is the furthest stage that the request may have reached.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -90,15 +93,19 @@ impl RecallError {
 }
 
 impl Producer {
-    /// Recalls a delayed message, so that it is not delivered. `handle` comes from [`SendReceipt::recall_handle`](crate::SendReceipt::recall_handle), and any producer can use it.
+    /// Recalls a delayed message, so that it is not delivered. `handle` comes from
+    /// [`SendReceipt::recall_handle`](crate::SendReceipt::recall_handle), and any producer can use it.
     ///
-    /// Success means that the broker has stored the recall, which it applies before the message is due. The broker also reports success if it no longer has the message. The request is retried within the producer's `timeout`.
+    /// Success means that the broker has stored the recall, which it applies before the message is due. The
+    /// broker also reports success if it no longer has the message. The request is retried within the
+    /// producer's `timeout`.
     ///
     /// A handle covers one copy of the message. If the send was retried after a lost connection, another copy
     /// may still be delivered: [`SendReceipt::may_have_duplicate`](crate::SendReceipt::may_have_duplicate)
     /// tells you, and [`Duplicates::Forbid`](crate::Duplicates::Forbid) prevents it.
     ///
-    /// Requires brokers of version 5.3.2 or later with `recallMessageEnable=true`, which is not their default.
+    /// Requires brokers of version 5.3.2 or later with `recallMessageEnable=true`, which is not their
+    /// default.
     ///
     /// # Errors
     ///

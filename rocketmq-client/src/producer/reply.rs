@@ -39,7 +39,8 @@ use crate::{
 pub struct ReplyOptions {
     /// The deadline of the whole send. Default: the producer's `timeout`, counted from the start of the send.
     pub deadline: Option<RequestDeadline>,
-    /// The reply's properties as name-value pairs, which must follow the rules of [`Message::with_property`](crate::Message::with_property). Default: none.
+    /// The reply's properties as name-value pairs, which must follow the rules of
+    /// [`Message::with_property`](crate::Message::with_property). Default: none.
     pub properties: Vec<(String, String)>,
 }
 
@@ -69,13 +70,17 @@ impl fmt::Debug for ReplyOptions {
 impl Producer {
     /// Sends `body` as the reply to `request`, a message that a consumer has received.
     ///
-    /// The broker forwards the reply to the requester's client, and responds once that client has confirmed it. Success therefore means that the reply arrived, but not that the requester was still waiting. By default the broker also stores the reply, in [`SendReceipt::queue`].
+    /// The broker forwards the reply to the requester's client, and responds once that client has confirmed
+    /// it. Success therefore means that the reply arrived, but not that the requester was still waiting. By
+    /// default the broker also stores the reply, in [`SendReceipt::queue`].
     ///
     /// The producer can belong to any group. Replying does not acknowledge the request.
     ///
     /// # Errors
     ///
-    /// Fails with [`MessageError::NoRequest`] if the message was not sent as a request. The broker responds with status 1 if the requester's client is not connected to it. Other errors are the same as for [`send`](Self::send).
+    /// Fails with [`MessageError::NoRequest`] if the message was not sent as a request. The broker responds
+    /// with status 1 if the requester's client is not connected to it. Other errors are the same as for
+    /// [`send`](Self::send).
     ///
     /// # Cancel safety
     ///

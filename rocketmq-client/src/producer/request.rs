@@ -1,6 +1,7 @@
 //! The requesting side of request-reply messaging.
 //!
-//! A request is an ordinary send with a correlation id. A broker pushes the reply to this client, where `core/inbound/replies.rs` matches it by that id and wakes the caller.
+//! A request is an ordinary send with a correlation id. A broker pushes the reply to this client, where
+//! `core/inbound/replies.rs` matches it by that id and wakes the caller.
 
 pub(super) mod error;
 
@@ -32,19 +33,27 @@ use crate::{
 impl Producer {
     /// Sends `message` as a request, and waits for a consumer's reply.
     ///
-    /// The deadline in `options`, or else the producer's `timeout`, covers both the send and the wait. The consumer replies with [`reply`](Self::reply), or with the Java client's `MessageUtil.createReplyMessage`. The returned message carries the body, properties and tag that the consumer set.
+    /// The deadline in `options`, or else the producer's `timeout`, covers both the send and the wait. The
+    /// consumer replies with [`reply`](Self::reply), or with the Java client's
+    /// `MessageUtil.createReplyMessage`. The returned message carries the body, properties and tag that the
+    /// consumer set.
     ///
-    /// If the send's outcome is unknown, the call still waits for a reply until the deadline. If the send is retried or hedged, a consumer may receive the request twice. The first reply wins.
+    /// If the send's outcome is unknown, the call still waits for a reply until the deadline. If the send is
+    /// retried or hedged, a consumer may receive the request twice. The first reply wins.
     ///
     /// Before sending, the call waits up to 500 ms for the producer to be registered with the brokers.
     ///
     /// # Errors
     ///
-    /// [`RequestError`] says whether a consumer may have received the request, and whether a broker stored it. A broker cannot forward a reply while its connection to this client is down; such a reply is lost unless the consumer resends it. Behind a proxy that does not forward replies, the request is [not sent](crate::SendErrorKind::Unsupported).
+    /// [`RequestError`] says whether a consumer may have received the request, and whether a broker stored
+    /// it. A broker cannot forward a reply while its connection to this client is down; such a reply is lost
+    /// unless the consumer resends it. Behind a proxy that does not forward replies, the request is [not
+    /// sent](crate::SendErrorKind::Unsupported).
     ///
     /// # Cancel safety
     ///
-    /// Same as [`send`](Self::send). A reply that arrives after the future was dropped is discarded, and counted in [`unexpected_replies`](Self::unexpected_replies).
+    /// Same as [`send`](Self::send). A reply that arrives after the future was dropped is discarded, and
+    /// counted in [`unexpected_replies`](Self::unexpected_replies).
     ///
     /// # Examples
     ///
@@ -101,7 +110,8 @@ async fn request(
     }
 }
 
-/// Sends the request, and returns the error to report if no reply arrives. Unless the send has certainly failed, this waits for the deadline or a shutdown. A reply cancels this future.
+/// Sends the request, and returns the error to report if no reply arrives. Unless the send has certainly
+/// failed, this waits for the deadline or a shutdown. A reply cancels this future.
 async fn without_reply(spec: &SendSpec<'_>, observed: ObservedSend<'_>) -> RequestError {
     let mut history = History::new(spec);
     // Skip the registration if the request is invalid or the producer is closed. The send below reports that.
@@ -136,7 +146,8 @@ async fn without_reply(spec: &SendSpec<'_>, observed: ObservedSend<'_>) -> Reque
     }
 }
 
-/// Registers the client with the brokers that may forward the reply. The wait is limited to a quarter of the remaining time, so that an unresponsive broker cannot use up the request's budget.
+/// Registers the client with the brokers that may forward the reply. The wait is limited to a quarter of the
+/// remaining time, so that an unresponsive broker cannot use up the request's budget.
 async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
     let SendSpec { producer, message, deadline, .. } = spec;
     let routes = &producer.client.routes;

@@ -1,6 +1,7 @@
 //! `Producer::resolve_unknown`: finds out whether a send with an unknown outcome stored its message.
 //!
-//! Each candidate broker is queried in its own task. Dropping the `JoinSet` aborts the remaining queries when a copy is found or the call is cancelled.
+//! Each candidate broker is queried in its own task. Dropping the `JoinSet` aborts the remaining queries when
+//! a copy is found or the call is cancelled.
 
 mod broker_query;
 mod error;
@@ -26,8 +27,8 @@ use crate::{
     runtime::{futures::boxed, tasks::joined},
 };
 
-/// A message for [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): its topic and id, and the brokers
-/// that may have it.
+/// A message for [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): its topic and id, and the
+/// brokers that may have it.
 ///
 /// Created from a [`SendError`], or from a stored topic and message id.
 ///
@@ -54,8 +55,8 @@ enum Candidates {
 }
 
 impl UnknownMessage {
-    /// A message that was sent to `topic` with `message_id`, as returned by [`SendError::message_id`]. Any broker of
-    /// the topic may have it. For a name in a `&String`, pass `name.as_str()`.
+    /// A message that was sent to `topic` with `message_id`, as returned by [`SendError::message_id`]. Any
+    /// broker of the topic may have it. For a name in a `&String`, pass `name.as_str()`.
     pub fn new(topic: impl Into<Arc<str>>, message_id: impl Into<Arc<str>>) -> Self {
         Self { topic: topic.into(), message_id: message_id.into(), candidates: Candidates::Route }
     }
@@ -71,7 +72,8 @@ impl fmt::Debug for UnknownMessage {
 }
 
 impl From<&SendError> for UnknownMessage {
-    /// Identifies the message of a failed send. Only brokers whose attempt had an unknown outcome may have it.
+    /// Identifies the message of a failed send. Only brokers whose attempt had an unknown outcome may have
+    /// it.
     fn from(error: &SendError) -> Self {
         let mut brokers: Vec<BrokerAddress> = Vec::new();
         let is_unknown = |attempt: &&Attempt| attempt.certainty() == Some(Certainty::Unknown);
@@ -98,7 +100,9 @@ pub enum Resolution {
     Stored(StoredCopy),
     /// Every queried broker responded that it did not find the message.
     ///
-    /// This does not prove that the message is not, or will not be, stored. A stalled broker may still process the bytes in its socket, indexing may lag behind, and a broker that has lost its disk finds no messages at all.
+    /// This does not prove that the message is not, or will not be, stored. A stalled broker may still
+    /// process the bytes in its socket, indexing may lag behind, and a broker that has lost its disk finds no
+    /// messages at all.
     NotFound {
         /// The names of the brokers, each as an [`Excerpt`].
         brokers: Vec<Arc<str>>,

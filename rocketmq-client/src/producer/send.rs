@@ -1,6 +1,7 @@
 //! Executes one send, with its retries and hedged requests.
 //!
-//! Start with `execute`, which contains the whole loop over attempts. `single` is the entry point for one message, and `spec` holds the send's immutable parameters. The loop uses:
+//! Start with `execute`, which contains the whole loop over attempts. `single` is the entry point for one
+//! message, and `spec` holds the send's immutable parameters. The loop uses:
 //!
 //! - `payload` to validate and encode the message, and `routing` to pick a broker;
 //! - `attempt` to submit a request, and `live` to track concurrent attempts while hedging;

@@ -1,6 +1,8 @@
 //! `Producer::submit`, which queues a message for a batch and returns before it is stored.
 //!
-//! The call waits for memory, a route and capacity in the send windows (`state/window.rs`), and then adds the message to a batch (`state/batcher.rs`). A spawned task sends the batch: a [`BatchTask`] for messages without sharding keys, or a [`QueueTask`] for messages with keys.
+//! The call waits for memory, a route and capacity in the send windows (`state/window.rs`), and then adds the
+//! message to a batch (`state/batcher.rs`). A spawned task sends the batch: a [`BatchTask`] for messages
+//! without sharding keys, or a [`QueueTask`] for messages with keys.
 
 use std::{
     pin::Pin,
@@ -35,7 +37,10 @@ use crate::{
 
 /// A future that resolves to the outcome of a [submitted](Producer::submit) message.
 ///
-/// A background task sends the message, whether this future is polled, kept or dropped. **That task needs a running runtime.** A current-thread runtime runs only inside `block_on`, so synchronous code must call [`flush`](Producer::flush) there, or use a runtime with a worker thread. If nobody awaits this future, a failure is still logged, and [`Producer::flush`] returns it.
+/// A background task sends the message, whether this future is polled, kept or dropped. **That task needs a
+/// running runtime.** A current-thread runtime runs only inside `block_on`, so synchronous code must call
+/// [`flush`](Producer::flush) there, or use a runtime with a worker thread. If nobody awaits this future, a
+/// failure is still logged, and [`Producer::flush`] returns it.
 #[derive(Debug)]
 #[must_use = "the message is sent in any case, but only this future reports its outcome"]
 pub struct PendingSend(BatchSlot);
@@ -49,35 +54,58 @@ impl Future for PendingSend {
 }
 
 impl Producer {
-    /// Queues a message for sending, without waiting until it is stored. Submitted messages are sent in batches, and do not need a task each.
+    /// Queues a message for sending, without waiting until it is stored. Submitted messages are sent in
+    /// batches, and do not need a task each.
     ///
-    /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in submission order, even across retries. Messages without a key may be stored in any order.
+    /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in submission
+    /// order, even across retries. Messages without a key may be stored in any order.
     ///
-    /// **A message is submitted when this future returns `Ok`**, and its `timeout` starts then. Concurrent calls are not ordered, and [`send`](Self::send) does not wait for submitted messages.
+    /// **A message is submitted when this future returns `Ok`**, and its `timeout` starts then. Concurrent
+    /// calls are not ordered, and [`send`](Self::send) does not wait for submitted messages.
     ///
     /// # Backpressure
     ///
-    /// The call waits for capacity, and for the route if it is not cached. The capacity is 32 KiB per second of `timeout`, plus the bytes that brokers confirmed during the last quarter of a `timeout`, up to [`max_submitted`](crate::ProducerBuilder::max_submitted). A slow link or an outage therefore makes the call wait, and this wait has no time limit. If a route change has moved the key to another queue, the call also waits for the key's earlier messages.
+    /// The call waits for capacity, and for the route if it is not cached. The capacity is 32 KiB per second
+    /// of `timeout`, plus the bytes that brokers confirmed during the last quarter of a `timeout`, up to
+    /// [`max_submitted`](crate::ProducerBuilder::max_submitted). A slow link or an outage therefore makes the
+    /// call wait, and this wait has no time limit. If a route change has moved the key to another queue, the
+    /// call also waits for the key's earlier messages.
     ///
     /// # Batching
     ///
-    /// Messages without a key are batched as described for [`AutoBatch`](crate::AutoBatch), with up to 128 requests in flight. For messages with a key, each queue has one batch in flight and collects waiting messages in a second batch. While the second batch is full, this call waits. A message therefore waits for at most one request before its own, which counts as [`Stage::Admission`]. Choose a `timeout` of more than twice the slowest response time.
+    /// Messages without a key are batched as described for [`AutoBatch`](crate::AutoBatch), with up to 128
+    /// requests in flight. For messages with a key, each queue has one batch in flight and collects waiting
+    /// messages in a second batch. While the second batch is full, this call waits. A message therefore waits
+    /// for at most one request before its own, which counts as [`Stage::Admission`]. Choose a `timeout` of
+    /// more than twice the slowest response time.
     ///
     /// Each message of a batch keeps its own deadline, and a retry leaves out the expired ones.
     ///
-    /// The task that sends a batch runs on a caller's runtime. If that runtime shuts down, the task moves to the runtime of another caller whose messages it holds. If there is none, the messages fail with [`SendErrorKind::Interrupted`]. The task keeps running after the producer is dropped, and [`shutdown`](Self::shutdown) waits for it.
+    /// The task that sends a batch runs on a caller's runtime. If that runtime shuts down, the task moves to
+    /// the runtime of another caller whose messages it holds. If there is none, the messages fail with
+    /// [`SendErrorKind::Interrupted`]. The task keeps running after the producer is dropped, and
+    /// [`shutdown`](Self::shutdown) waits for it.
     ///
     /// # Ordering after a failure
     ///
-    /// **A submitted message that fails pauses its key**, so that no later message overtakes it. Later messages with that key fail with [`SendErrorKind::KeyPaused`] until you call [`resume_key`](Self::resume_key). Other keys are not affected, unless 65,536 keys of the topic are paused.
+    /// **A submitted message that fails pauses its key**, so that no later message overtakes it. Later
+    /// messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
+    /// [`resume_key`](Self::resume_key). Other keys are not affected, unless 65,536 keys of the topic are
+    /// paused.
     ///
-    /// If the connection is lost, the batch is resent, unless [`Duplicates`](crate::Duplicates) forbids it. The first copies of its messages are in order. Duplicates have the same ids, and can be stored after later messages.
+    /// If the connection is lost, the batch is resent, unless [`Duplicates`](crate::Duplicates) forbids it.
+    /// The first copies of its messages are in order. Duplicates have the same ids, and can be stored after
+    /// later messages.
     ///
-    /// If a broker rejects a batch, it is resent key by key and then message by message, so only the keys of rejected messages are paused. A FIFO topic behind a proxy accepts only one key per request, which is slower with many keys.
+    /// If a broker rejects a batch, it is resent key by key and then message by message, so only the keys of
+    /// rejected messages are paused. A FIFO topic behind a proxy accepts only one key per request, which is
+    /// slower with many keys.
     ///
     /// # Errors
     ///
-    /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the producer was shut down. The message is then not submitted, and no key is paused. [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
+    /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
+    /// producer was shut down. The message is then not submitted, and no key is paused.
+    /// [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
     ///
     /// # Cancel safety
     ///
@@ -118,11 +146,15 @@ impl Producer {
         Box::pin(submission.submit(message)).await
     }
 
-    /// Waits until all messages that were [submitted](Self::submit) before the call, through any clone of this producer, are stored or have failed. Their batches are sent without waiting for [`AutoBatch::max_delay`](crate::AutoBatch::max_delay).
+    /// Waits until all messages that were [submitted](Self::submit) before the call, through any clone of
+    /// this producer, are stored or have failed. Their batches are sent without waiting for
+    /// [`AutoBatch::max_delay`](crate::AutoBatch::max_delay).
     ///
     /// # Errors
     ///
-    /// Returns the first failure of a submitted message since the previous flush returned. Only one flush reports that failure. Other messages may have failed too: await each [`PendingSend`] for the individual outcomes.
+    /// Returns the first failure of a submitted message since the previous flush returned. Only one flush
+    /// reports that failure. Other messages may have failed too: await each [`PendingSend`] for the
+    /// individual outcomes.
     ///
     /// # Cancel safety
     ///
@@ -151,9 +183,12 @@ impl Producer {
         self.0.batcher.paused_keys()
     }
 
-    /// Lets [`submit`](Self::submit) accept messages of a paused key again. Returns whether the key was paused.
+    /// Lets [`submit`](Self::submit) accept messages of a paused key again. Returns whether the key was
+    /// paused.
     ///
-    /// To preserve the order, resubmit the failed messages before any new ones. They get new ids. An original whose outcome is unknown can still be stored after them; use [`SendError::late_outcome`] to wait for its response first.
+    /// To preserve the order, resubmit the failed messages before any new ones. They get new ids. An original
+    /// whose outcome is unknown can still be stored after them; use [`SendError::late_outcome`] to wait for
+    /// its response first.
     pub fn resume_key(&self, topic: &str, key: &str) -> bool {
         self.0.batcher.resume(topic, key)
     }
@@ -171,11 +206,13 @@ struct Submission<'p> {
     span: Option<Box<Span>>,
 }
 
-/// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait, with the full window if that is the reason.
+/// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait, with the full window
+/// if that is the reason.
 type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Option<FullWindow>)>>;
 
 impl<'p> Submission<'p> {
-    /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key still has in another queue.
+    /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key
+    /// still has in another queue.
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         let producer = self.producer;
         let batcher = &self.producer.batcher;
@@ -185,7 +222,8 @@ impl<'p> Submission<'p> {
             let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
                 Some(route) => route,
                 None => {
-                    // While a lookup is slow, the stale route is returned immediately. A caller that left its wait queues even then would lose its place on every iteration.
+                    // While a lookup is slow, the stale route is returned immediately. A caller that left its
+                    // wait queues even then would lose its place on every iteration.
                     let route = turns.release_if_pending(look_up_route(producer, &message)).await;
                     route.map_err(|error| self.failed(&message, error))?
                 }
@@ -202,10 +240,12 @@ impl<'p> Submission<'p> {
                     if turns.advance(window).await {
                         continue;
                     }
-                    // This caller is first in the wait queue. No message can join until capacity is freed, so send the open batches without their delay.
+                    // This caller is first in the wait queue. No message can join until capacity is freed, so
+                    // send the open batches without their delay.
                     batcher.close_submitted();
                 }
-                // The key has moved to another queue. Let other callers pass while its earlier messages finish.
+                // The key has moved to another queue. Let other callers pass while its earlier messages
+                // finish.
                 None => turns = HeldTurns::default(),
             }
             finished.await;
@@ -229,7 +269,8 @@ impl<'p> Submission<'p> {
         }
     }
 
-    /// Adds the message to a batch, which takes over the `permit`. The topic needs no validation, since it has a route.
+    /// Adds the message to a batch, which takes over the `permit`. The topic needs no validation, since it
+    /// has a route.
     #[inline(always)]
     fn join(
         &self,

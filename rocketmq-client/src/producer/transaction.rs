@@ -1,6 +1,7 @@
 //! Transactional messages, which consumers receive only after a commit.
 //!
-//! This module stores the half message and sends the decision. The broker's transaction checks are handled in `core/inbound/transaction_checks.rs`.
+//! This module stores the half message and sends the decision. The broker's transaction checks are handled in
+//! `core/inbound/transaction_checks.rs`.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -29,9 +30,12 @@ use crate::{
 /// A transaction whose half message a broker has stored, returned by
 /// [`Producer::begin_transaction`](crate::Producer::begin_transaction).
 ///
-/// While this value exists, its producer ignores the broker's checks for the transaction and does not call the checker. The broker can still ask other producers of the group. It discards the message after 15 checks, which take about seven minutes by default.
+/// While this value exists, its producer ignores the broker's checks for the transaction and does not call
+/// the checker. The broker can still ask other producers of the group. It discards the message after 15
+/// checks, which take about seven minutes by default.
 ///
-/// Dropping a transaction leaves it undecided. The broker then asks a producer of the group, whose [transaction checker](crate::ProducerBuilder::transaction_checker) decides.
+/// Dropping a transaction leaves it undecided. The broker then asks a producer of the group, whose
+/// [transaction checker](crate::ProducerBuilder::transaction_checker) decides.
 #[must_use = "consumers receive the message only after a commit"]
 pub struct Transaction {
     producer: Arc<ProducerState>,
@@ -61,15 +65,21 @@ pub(super) async fn begin(
 }
 
 impl Producer {
-    /// Waits up to `bound` until all of this producer's [commits](Transaction::commit) are confirmed. Call it before a shutdown, unless other producers of the group have a transaction checker. [`Duration::ZERO`] does not wait, and a shutdown interrupts the wait.
+    /// Waits up to `bound` until all of this producer's [commits](Transaction::commit) are confirmed. Call it
+    /// before a shutdown, unless other producers of the group have a transaction checker. [`Duration::ZERO`]
+    /// does not wait, and a shutdown interrupts the wait.
     ///
-    /// A commit is usually confirmed by the time `commit` returns. Otherwise, and always behind Apache's proxy, it is confirmed once the broker has sent a transaction check and the producer's response has been accepted. With default settings, that takes up to a minute.
+    /// A commit is usually confirmed by the time `commit` returns. Otherwise, and always behind Apache's
+    /// proxy, it is confirmed once the broker has sent a transaction check and the producer's response has
+    /// been accepted. With default settings, that takes up to a minute.
     ///
-    /// The proxy confirms only that it accepted the response to a check. It also applies a commit that follows an ignored check, and such a commit stays unconfirmed.
+    /// The proxy confirms only that it accepted the response to a check. It also applies a commit that
+    /// follows an ignored check, and such a commit stays unconfirmed.
     ///
     /// # Errors
     ///
-    /// Returns the commits that are still unconfirmed. They may have taken effect anyway, if a response was lost or the broker asked another producer of the group.
+    /// Returns the commits that are still unconfirmed. They may have taken effect anyway, if a response was
+    /// lost or the broker asked another producer of the group.
     ///
     /// # Cancel safety
     ///
@@ -106,22 +116,30 @@ impl Transaction {
 
     /// Asks the broker to deliver the message.
     ///
-    /// Waits for the response within the producer's `timeout`. Like a send, it redials during an outage and follows a broker to a new address. Success means that the request was written.
+    /// Waits for the response within the producer's `timeout`. Like a send, it redials during an outage and
+    /// follows a broker to a new address. Success means that the request was written.
     ///
-    /// **The decision is final from the first poll, even if this method fails.** If the broker has not confirmed the commit, the producer resends it in response to the broker's transaction check. Behind Apache's proxy, every commit takes effect this way, so the producer must keep running until then: see [`Producer::confirm_commits`].
+    /// **The decision is final from the first poll, even if this method fails.** If the broker has not
+    /// confirmed the commit, the producer resends it in response to the broker's transaction check. Behind
+    /// Apache's proxy, every commit takes effect this way, so the producer must keep running until then: see
+    /// [`Producer::confirm_commits`].
     ///
     /// # Errors
     ///
-    /// Fails if the request could not be written. [`TransportError::certainty`] says whether the broker may have received it anyway. Do not undo the transaction's work: the message is delivered as soon as a check reaches this producer, or another producer with a checker.
+    /// Fails if the request could not be written. [`TransportError::certainty`] says whether the broker may
+    /// have received it anyway. Do not undo the transaction's work: the message is delivered as soon as a
+    /// check reaches this producer, or another producer with a checker.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future after its first poll leaves the commit unconfirmed, like an error. Dropping it earlier leaves the transaction undecided.
+    /// Dropping the future after its first poll leaves the commit unconfirmed, like an error. Dropping it
+    /// earlier leaves the transaction undecided.
     pub async fn commit(self) -> Result<(), TransportError> {
         self.end(EndTransaction::COMMIT).await
     }
 
-    /// Asks the broker to discard the message. The request is one-way. The producer resends it if the broker sends a transaction check.
+    /// Asks the broker to discard the message. The request is one-way. The producer resends it if the broker
+    /// sends a transaction check.
     ///
     /// # Errors
     ///
@@ -162,9 +180,11 @@ impl Transaction {
         Ok(())
     }
 
-    /// Retries `end` until it is written and not refused, or the timeout expires. Returns the broker's address.
+    /// Retries `end` until it is written and not refused, or the timeout expires. Returns the broker's
+    /// address.
     ///
-    /// A request that the broker may have applied is not retried, since a second commit would deliver the message twice.
+    /// A request that the broker may have applied is not retried, since a second commit would deliver the
+    /// message twice.
     async fn send(&self, end: &EndTransaction<'_>) -> Result<Peer, TransportError> {
         let ProducerState { client, member, settings, transactions, .. } = &*self.producer;
         let topic = &Arc::from(self.receipt.queue().topic());
@@ -205,7 +225,8 @@ impl fmt::Debug for Transaction {
     }
 }
 
-/// Extracts the position in the broker's log from an offset message id. Returns 0 for a malformed id: the broker then rejects the decision and sends a transaction check instead.
+/// Extracts the position in the broker's log from an offset message id. Returns 0 for a malformed id: the
+/// broker then rejects the decision and sends a transaction check instead.
 fn log_offset(offset_message_id: &str) -> i64 {
     offset_message_id.parse().map_or(0, |id: OffsetMessageId| id.log_offset)
 }

@@ -1,4 +1,5 @@
-//! Request codes (`RequestCode`) and status codes (`ResponseCode`, `RemotingSysResponseCode`), under their Java names.
+//! Request codes (`RequestCode`) and status codes (`ResponseCode`, `RemotingSysResponseCode`), under their
+//! Java names.
 
 use rocketmq_transport::Code;
 

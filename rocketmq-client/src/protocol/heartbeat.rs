@@ -190,7 +190,8 @@ impl Operation for Unregister<'_> {
 
 /// The tags of an expression such as `a || b`, as Java's clients and the brokers read it (`FilterAPI`).
 pub(crate) fn tags_of(expression: &str) -> impl Iterator<Item = &str> {
-    // Java trims only these characters. Other white space is part of a tag, and of the hash that brokers compare.
+    // Java trims only these characters. Other white space is part of a tag, and of the hash that brokers
+    // compare.
     expression.split("||").map(|tag| tag.trim_matches(|it| it <= ' ')).filter(|tag| !tag.is_empty())
 }
 

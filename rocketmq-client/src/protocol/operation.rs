@@ -64,7 +64,8 @@ pub(crate) fn read<O: Operation>(response: &Command) -> Result<O::Response, Erro
     O::decode_response(response).ok_or_else(|| error_status(response))
 }
 
-/// Sends a request to `peer` and reads the response. If the peer is going away, the request is sent once more on a new connection.
+/// Sends a request to `peer` and reads the response. If the peer is going away, the request is sent once more
+/// on a new connection.
 pub(crate) async fn call<O: Operation>(
     transport: &Transport,
     peer: &Peer,
@@ -105,7 +106,8 @@ pub(crate) fn server_version<'a>(
     boxed(async move { transport.peer_version(peer, probe_request(), options).await.map(ServerVersion) })
 }
 
-/// A heartbeat without groups. Every broker and proxy responds to it at once, whatever the client is authorised to do, and registers nothing.
+/// A heartbeat without groups. Every broker and proxy responds to it at once, whatever the client is
+/// authorised to do, and registers nothing.
 pub(crate) fn probe_request() -> Request<'static> {
     let body = Bytes::from_static(
         br#"{"clientID":"version@noshare","consumerDataSet":[],"heartbeatFingerprint":0,"producerDataSet":[],"withoutSub":false}"#,

@@ -1,4 +1,5 @@
-//! Maps whose keys are queues. Apache's JSON library writes each key as an object, which is not JSON: `{{"queueId":0,…}:5}`.
+//! Maps whose keys are queues. Apache's JSON library writes each key as an object, which is not JSON:
+//! `{{"queueId":0,…}:5}`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use super::json::QueueName;
 
 /// A value for each queue. For serde, a key is a string with the JSON of the queue, which is what
-/// [`JsonBody::parse`](super::json::JsonBody::parse) makes of it. A body with such a map is written by [`to_json_with_object_keys`].
+/// [`JsonBody::parse`](super::json::JsonBody::parse) makes of it. A body with such a map is written by
+/// [`to_json_with_object_keys`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QueueMap<V>(pub(crate) BTreeMap<QueueName, V>);
 

@@ -71,13 +71,15 @@ pub(crate) fn is_access_refusal(remark: &str) -> bool {
         .any(|text| remark.contains(text))
 }
 
-/// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has too many requests in flight
-/// (`NettyRemotingClient`, `NettyRemotingAbstract`). A broker's own exceptions begin with the name of their class.
+/// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has
+/// too many requests in flight (`NettyRemotingClient`, `NettyRemotingAbstract`). A broker's own exceptions
+/// begin with the name of their class.
 pub(crate) fn is_not_forwarded(code: Code, remark: &str) -> bool {
     code == Code::SYSTEM_ERROR && ["connect to ", "invokeAsync"].iter().any(|start| remark.starts_with(start))
 }
 
-/// If the status refuses a batch of `bytes` bytes for its size, a smaller size to try: the limit that the remark names, or else half.
+/// If the status refuses a batch of `bytes` bytes for its size, a smaller size to try: the limit that the
+/// remark names, or else half.
 pub(crate) fn smaller_batch(code: Code, remark: &str, bytes: usize) -> Option<usize> {
     if code == Code::SYSTEM_ERROR && [BATCH_TOO_LARGE, DLEDGER_TOO_LARGE].iter().any(|it| remark.contains(it))
     {
@@ -111,7 +113,8 @@ const CLASSES: &[Row] = &[
     row(code::SERVICE_NOT_AVAILABLE, "", StatusClass::Misdirected),
     row(code::TOPIC_NOT_EXIST, "", StatusClass::Misdirected),
     row(code::NO_PERMISSION, NOT_WRITABLE, StatusClass::Misdirected),
-    // An operator has turned off reading for the broker, the topic or the group (`PullMessageProcessor`, `PopMessageProcessor`).
+    // An operator has turned off reading for the broker, the topic or the group (`PullMessageProcessor`,
+    // `PopMessageProcessor`).
     row(code::NO_PERMISSION, "pulling message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "peeking message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "pop message is forbidden", StatusClass::Unavailable),
@@ -163,5 +166,6 @@ pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";
 pub(crate) const GROUP_IS_OFF: &str = "subscription group no permission";
 /// In the remark of a broker or a topic that an operator has closed for writing.
 pub(crate) const NOT_WRITABLE: &str = "sending message is forbidden";
-/// The remark about a queue that the topic does not have at the broker (`AbstractSendMessageProcessor`, `PopMessageProcessor`).
+/// The remark about a queue that the topic does not have at the broker (`AbstractSendMessageProcessor`,
+/// `PopMessageProcessor`).
 pub(crate) const NO_SUCH_QUEUE: &str = "queueId[";

@@ -5,8 +5,8 @@ use std::sync::{self, PoisonError};
 
 /// The standard mutex, which stays usable after a panic.
 ///
-/// The application's code never runs under these locks, so its panics leave no value half changed. After a panic of our own, the other
-/// tasks must still be able to report their messages and to shut down.
+/// The application's code never runs under these locks, so its panics leave no value half changed. After a
+/// panic of our own, the other tasks must still be able to report their messages and to shut down.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(sync::Mutex<T>);
 

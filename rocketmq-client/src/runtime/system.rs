@@ -57,7 +57,8 @@ pub(crate) fn local_address() -> IpAddr {
     }
     let routed = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-        // Connecting a datagram socket selects a route and sends nothing. The address is reserved for documentation.
+        // Connecting a datagram socket selects a route and sends nothing. The address is reserved for
+        // documentation.
         socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9))?;
         socket.local_addr()
     };

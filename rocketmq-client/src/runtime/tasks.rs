@@ -34,8 +34,8 @@ use super::{
 
 /// Starts tasks in the runtime of the transport and stops them together. Cheap to clone.
 ///
-/// A task holds clones of the parts that it uses, never the client itself. So the last handle of the client can be
-/// dropped while tasks run, and [`stop_on_drop`](Self::stop_on_drop) stops them.
+/// A task holds clones of the parts that it uses, never the client itself. So the last handle of the client
+/// can be dropped while tasks run, and [`stop_on_drop`](Self::stop_on_drop) stops them.
 #[derive(Clone, Debug)]
 pub(crate) struct BackgroundTasks {
     transport: Transport,
@@ -65,14 +65,15 @@ impl RestartableTask {
         self.state.is_running.load(Acquire)
     }
 
-    /// Calls `ensure_running` now, and whenever the task has ended. It is for a caller that waits for the work of the task, perhaps in
-    /// another runtime. Cancel safe.
+    /// Calls `ensure_running` now, and whenever the task has ended. It is for a caller that waits for the
+    /// work of the task, perhaps in another runtime. Cancel safe.
     pub(crate) async fn keep_running(&self, ensure_running: impl Fn()) -> Infallible {
         loop {
             let ended = self.state.ended.notified();
             ensure_running();
             ended.await;
-            // The old runtime is still dropping the task's children. The box keeps the future of each caller small.
+            // The old runtime is still dropping the task's children. The box keeps the future of each caller
+            // small.
             Box::pin(sleep(STOP_LIMIT)).await;
         }
     }
@@ -130,8 +131,8 @@ impl BackgroundTasks {
         let _ = until(deadline.at(), self.finishing.wait()).await;
     }
 
-    /// Starts the task of `background` with `start` unless it is running. Each use of the client calls this; while the
-    /// task runs, the cost is one atomic load.
+    /// Starts the task of `background` with `start` unless it is running. Each use of the client calls this;
+    /// while the task runs, the cost is one atomic load.
     #[inline]
     pub(crate) fn ensure_running<F>(&self, background: &RestartableTask, start: impl FnOnce() -> F)
     where
@@ -158,8 +159,8 @@ impl BackgroundTasks {
         });
     }
 
-    /// Stops all tasks and waits up to [`STOP_LIMIT`] for their end. The tasks of a runtime that is not driven end when
-    /// it runs again.
+    /// Stops all tasks and waits up to [`STOP_LIMIT`] for their end. The tasks of a runtime that is not
+    /// driven end when it runs again.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();
         self.running.close();
@@ -182,7 +183,8 @@ pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
     }
 }
 
-/// Whether the runtime of the caller is shutting down. It then drops its tasks one by one, so those that are left see the others fail.
+/// Whether the runtime of the caller is shutting down. It then drops its tasks one by one, so those that are
+/// left see the others fail.
 pub(crate) fn is_runtime_ending() -> bool {
     let Ok(runtime) = Handle::try_current() else { return false };
     // Only such a runtime cancels a task before `spawn` returns.

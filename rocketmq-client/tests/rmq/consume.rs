@@ -50,7 +50,8 @@ impl Cluster {
         rmq(&self.line(args)).await
     }
 
-    /// The bodies and attempts of the `count` messages that were returned. Asserts that they are acked, and that no other is left.
+    /// The bodies and attempts of the `count` messages that were returned. Asserts that they are acked, and
+    /// that no other is left.
     async fn rest(&self, count: usize) -> Vec<(String, u64)> {
         // A message that was not returned would come after a minute.
         let ended = self.consume(&format!("--count {count} --idle-timeout 30 --output json")).await;
@@ -186,7 +187,8 @@ async fn an_interrupt_returns_the_messages_that_are_not_acked() {
     let cluster = Cluster::with(&[b"1", b"2", long.as_bytes()]).await;
     let mut running = RunningProcess::start(&cluster.line("--ack none --output json"));
     assert_eq!((&running.event().await["body"], &running.event().await["body"]), (&json!("1"), &json!("2")));
-    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into the pipe.
+    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into
+    // the pipe.
     assert!(!running.out.get_mut().fill_buf().await.unwrap().is_empty());
     running.signal("INT").await;
     let (code, rest) = running.end().await;

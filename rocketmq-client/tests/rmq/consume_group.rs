@@ -96,7 +96,8 @@ async fn it_takes_its_share_beside_another_member_and_returns_it_at_an_interrupt
     };
     cluster.send("t", 0..2).await;
     assert_eq!(next_body(&mut running).await, 1 - next().await);
-    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into the pipe.
+    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into
+    // the pipe.
     let kept = other.assignment().iter().find(|queue| queue.topic() == "t").unwrap().id();
     let mut options = SendOptions::default();
     options.queue = Some(MessageQueue::new("t", "broker-0", 1 - kept));

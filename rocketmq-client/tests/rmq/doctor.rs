@@ -264,7 +264,8 @@ async fn invalid_arguments_are_no_findings() {
     }
 }
 
-/// Asserts that there are exactly these findings, and returns the steps. `arguments` begins with the name servers.
+/// Asserts that there are exactly these findings, and returns the steps. `arguments` begins with the name
+/// servers.
 pub(crate) async fn finds(arguments: &str, expected: &[&str]) -> Vec<Value> {
     let line = format!("doctor --output json --namesrv {arguments}");
     let output = command(line.split_whitespace()).env("RMQ_SECRET_KEY", SECRET).output().await;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// A port that refuses connections as long as the socket exists. That of a closed listener could go to another test.
+/// A port that refuses connections as long as the socket exists. That of a closed listener could go to
+/// another test.
 pub(crate) fn closed_port() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");

@@ -90,7 +90,8 @@ async fn the_filter_of_a_member_stays_text_and_its_group_is_not_deleted() {
 #[tokio::test]
 async fn a_reset_names_the_members_that_it_cannot_check() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
-    // The embedded broker knows neither resets nor requests to members. With this status, `rmq` commits the offsets.
+    // The embedded broker knows neither resets nor requests to members. With this status, `rmq` commits the
+    // offsets.
     broker.set_faults(FaultSite::EveryBroker, ["code=222,answer=206".parse().unwrap()]).unwrap();
     let member = client(&broker).group_consumer("g").subscribe("t", MessageFilter::All).build().unwrap();
     member.start().await.unwrap();

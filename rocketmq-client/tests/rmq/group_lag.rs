@@ -1,6 +1,7 @@
 //! What `rmq` says about a group that is behind, and how it gets past one message.
 //!
-//! The embedded broker passes no request on to a member, so all findings here rest on offsets. The suite at Apache's broker has the causes.
+//! The embedded broker passes no request on to a member, so all findings here rest on offsets. The suite at
+//! Apache's broker has the causes.
 
 use std::{num::NonZeroUsize, time::Duration};
 

@@ -15,7 +15,8 @@ use tokio::{
 
 /// The limit for what must succeed. It is enough for a starved process, and shorter than a queue lock lasts.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
-/// The timeout in milliseconds of a request that gets no response. The steps before it must succeed within this time.
+/// The timeout in milliseconds of a request that gets no response. The steps before it must succeed within
+/// this time.
 pub(crate) const EXPIRY_MS: u64 = 5_000;
 
 /// The output and the exit code of a process that has ended.
@@ -46,7 +47,8 @@ impl From<Output> for ProcessOutput {
     }
 }
 
-/// As [`command_as_typed`], with [`PATIENCE`] in place of a default timeout, which a starved process can miss.
+/// As [`command_as_typed`], with [`PATIENCE`] in place of a default timeout, which a starved process can
+/// miss.
 pub(crate) fn command(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let args: Vec<_> = args.into_iter().collect();
     let name = args.iter().filter_map(|arg| arg.as_ref().to_str()).find(|word| !is_global_option(word));
@@ -58,7 +60,8 @@ pub(crate) fn command(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Comm
     command
 }
 
-/// The program with these arguments, without the environment variables that it reads. It is killed if the test ends first.
+/// The program with these arguments, without the environment variables that it reads. It is killed if the
+/// test ends first.
 pub(crate) fn command_as_typed(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rmq"));
     command.args(args).kill_on_drop(true);

@@ -6,7 +6,8 @@ use rocketmq_client::{EmbeddedBroker, FaultSite};
 
 use crate::process::{EXPIRY_MS, RunningProcess, rmq};
 
-/// A broker with `fault` that asks about open transactions after `check_interval`, and the command that commits three messages there.
+/// A broker with `fault` that asks about open transactions after `check_interval`, and the command that
+/// commits three messages there.
 async fn broker(fault: &str, check_interval: Duration) -> (EmbeddedBroker, String) {
     let fault = fault.parse().expect("a valid fault");
     let broker = EmbeddedBroker::builder().topic("t", 1).fault(FaultSite::EveryBroker, fault);

@@ -28,8 +28,8 @@ enum Setup {
     DeadLetter(&'static str),
     /// A broker whose replica is missing.
     Unreplicated,
-    /// A broker that tells what the embedded one does not: its statistics, and the state of a member. It fails requests with
-    /// these codes.
+    /// A broker that tells what the embedded one does not: its statistics, and the state of a member. It
+    /// fails requests with these codes.
     Canned(&'static [i32]),
     /// No broker, and this standard input.
     Input(&'static str),
@@ -186,7 +186,8 @@ async fn run(line: &str, setup: Setup) -> ProcessOutput {
     }
 }
 
-/// A master and a replica with a message in `t`, an offset of the group `committing`, and a message in a retry topic.
+/// A master and a replica with a message in `t`, an offset of the group `committing`, and a message in a
+/// retry topic.
 async fn prepare(setup: Setup) -> EmbeddedBroker {
     let broker = EmbeddedBroker::builder().topic("t", 1).topic("%RETRY%new", 1).replicas(1);
     let broker = broker.transaction_check_interval(Duration::from_secs(3_600));

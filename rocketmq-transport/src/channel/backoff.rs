@@ -74,7 +74,8 @@ impl Backoff {
         self.pause.as_ref().map(|pause| Arc::clone(&pause.cause))
     }
 
-    /// The address of the last connection that ended without a response or failed in its handshake; the next dial tries the others first.
+    /// The address of the last connection that ended without a response or failed in its handshake; the next
+    /// dial tries the others first.
     pub(super) fn avoid(&self) -> Option<SocketAddr> {
         let failed_handshake = || TlsError::of(&self.pause.as_ref()?.cause)?.remote();
         self.unresponsive.and_then(|unresponsive| unresponsive.remote).or_else(failed_handshake)
@@ -180,7 +181,8 @@ fn going_away_since(connection: &Connection) -> Option<Instant> {
     }
 }
 
-/// Why and when a connection without a response failed; `None` if the peer is not known at `now` to be the cause.
+/// Why and when a connection without a response failed; `None` if the peer is not known at `now` to be the
+/// cause.
 fn failure(connection: &Connection, config: &TransportConfig, now: Instant) -> Option<Failure> {
     let shared = &connection.shared;
     let (reason, at) = match (shared.table.phase(), connection.closing()) {

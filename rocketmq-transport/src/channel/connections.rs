@@ -108,7 +108,8 @@ pub(super) enum Usage {
 }
 
 impl Connections {
-    /// Finds the current connection or the dial in flight, or registers a new dial that will run in `runtime`.
+    /// Finds the current connection or the dial in flight, or registers a new dial that will run in
+    /// `runtime`.
     pub(super) fn find(
         &mut self,
         deps: &ChannelDeps,

@@ -196,7 +196,8 @@ fn is_check_due(
     }
 }
 
-/// Closes a retired connection that has nothing left to wait for, or has drained for too long. True if it did.
+/// Closes a retired connection that has nothing left to wait for, or has drained for too long. True if it
+/// did.
 fn finish_draining(
     connection: &Connection,
     reason: RetireReason,

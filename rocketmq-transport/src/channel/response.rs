@@ -28,7 +28,8 @@ use crate::{
 
 /// Waits until the request gets its response, times out or loses its connection.
 ///
-/// Dropping it cancels the request. A queued frame is withdrawn; a started one is finished and leaves a tombstone.
+/// Dropping it cancels the request. A queued frame is withdrawn; a started one is finished and leaves a
+/// tombstone.
 #[derive(Debug)]
 pub(crate) struct ResponseFuture {
     origin: Origin,

@@ -59,15 +59,15 @@ fn take(buffer: &mut BytesMut, len: usize) -> Bytes {
     frame
 }
 
-/// The announced length of the frame at the start of `bytes`, once it has arrived. [`decode`] checks it against the
-/// limits.
+/// The announced length of the frame at the start of `bytes`, once it has arrived. [`decode`] checks it
+/// against the limits.
 pub(crate) fn announced_len(bytes: &[u8]) -> Option<usize> {
     let announced = bytes.first_chunk().copied().map(u32::from_be_bytes)?;
     Some(announced as usize + LENGTH_LEN)
 }
 
-/// Decodes the frame at the start of `buffer` and removes it with `take`, which is given the length of the frame. Returns
-/// `None` until the whole frame has arrived.
+/// Decodes the frame at the start of `buffer` and removes it with `take`, which is given the length of the
+/// frame. Returns `None` until the whole frame has arrived.
 ///
 /// # Errors
 ///

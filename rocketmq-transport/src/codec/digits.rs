@@ -12,10 +12,10 @@ pub(super) fn decimal_len(value: i64) -> usize {
 
 /// The eight digits of a number below 10^8, one per byte, the first digit lowest.
 ///
-/// Each step splits every number in the word: the quotient goes into its lower half, the remainder into its upper
-/// half. A multiplication by 10,486 and a shift by 20 divide a number below 10,000 by 100. A multiplication by 103
-/// and a shift by 10 divide a number below 100 by 10. The masks clear the bits that the shift brings down from the
-/// number above.
+/// Each step splits every number in the word: the quotient goes into its lower half, the remainder into its
+/// upper half. A multiplication by 10,486 and a shift by 20 divide a number below 10,000 by 100. A
+/// multiplication by 103 and a shift by 10 divide a number below 100 by 10. The masks clear the bits that the
+/// shift brings down from the number above.
 #[inline]
 pub(super) fn number_to_digits(value: u64) -> u64 {
     let by_four = (value / 10_000) | ((value % 10_000) << 32);
@@ -27,8 +27,8 @@ pub(super) fn number_to_digits(value: u64) -> u64 {
 
 /// The number with these eight digits, one per byte, the first digit lowest.
 ///
-/// Each step combines the neighbours in the whole word: digits to numbers below 100, then below 10^4, then below
-/// 10^8.
+/// Each step combines the neighbours in the whole word: digits to numbers below 100, then below 10^4, then
+/// below 10^8.
 #[inline(always)]
 pub(super) fn digits_to_number(digits: u64) -> u64 {
     let by_two = (10 * digits + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;

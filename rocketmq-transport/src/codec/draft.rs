@@ -1,8 +1,8 @@
 //! A request's head (the frame prefix and header), drafted before admission and finished once its opaque is
 //! known.
 //!
-//! Admission charges the length of the head, so the head is encoded first. The opaque is issued by a connection, which is chosen
-//! later.
+//! Admission charges the length of the head, so the head is encoded first. The opaque is issued by a
+//! connection, which is chosen later.
 
 use std::ops::Range;
 

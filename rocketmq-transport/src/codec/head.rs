@@ -12,8 +12,8 @@ use super::{
 };
 
 impl CommandParts<'_> {
-    /// An upper bound of the length of the head, computed without encoding it. [`append_head`](Self::append_head)
-    /// never writes more.
+    /// An upper bound of the length of the head, computed without encoding it.
+    /// [`append_head`](Self::append_head) never writes more.
     pub(crate) fn head_bound(&self) -> usize {
         match self.encoding() {
             HeaderEncoding::Json => self.bound(json::MAX_FIXED_LEN, json::add_escape_growth),
@@ -29,8 +29,8 @@ impl CommandParts<'_> {
         write_prefix(&mut out[start..], self.encoding(), self.body_len, limits)
     }
 
-    /// Writes the head without its length words from `start` on, and truncates `out` after it. If `out` is too short,
-    /// it is extended and the head is written again.
+    /// Writes the head without its length words from `start` on, and truncates `out` after it. If `out` is
+    /// too short, it is extended and the head is written again.
     pub(super) fn write_head(&self, out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
         loop {
             let room = out.len() - start;

@@ -101,7 +101,8 @@ pub(super) fn write_prefix(
 
 /// The length of the length word, which counts the rest of the frame.
 pub(super) const LENGTH_LEN: usize = 4;
-/// The length of the prefix: the length word, one byte for the encoding, and the length of the header in 24 bits.
+/// The length of the prefix: the length word, one byte for the encoding, and the length of the header in 24
+/// bits.
 pub(super) const PREFIX_LEN: usize = 8;
 /// The longest header whose length fits into 24 bits.
 pub(super) const MAX_HEADER_LEN: usize = (1 << 24) - 1;
@@ -111,6 +112,6 @@ pub(super) const JSON: u8 = 0;
 pub(super) const BINARY: u8 = 1;
 /// The shortest JSON header, `{}`.
 pub(super) const MIN_JSON_LEN: usize = 2;
-/// The length of the fixed part of a binary header: code, language, version, opaque, flag, and the lengths of remark
-/// and fields.
+/// The length of the fixed part of a binary header: code, language, version, opaque, flag, and the lengths of
+/// remark and fields.
 pub(super) const BINARY_FIXED_LEN: usize = 21;

@@ -69,8 +69,8 @@ impl Command {
         self.header.version
     }
 
-    /// The language of the sender (`LanguageCode`) by name; `None` if missing. Names and numbers that this crate does
-    /// not know are returned as sent.
+    /// The language of the sender (`LanguageCode`) by name; `None` if missing. Names and numbers that this
+    /// crate does not know are returned as sent.
     #[must_use]
     pub fn language(&self) -> Option<Cow<'_, str>> {
         let raw = self.part(self.header.language)?;

@@ -38,11 +38,12 @@ pub struct CallOptions {
     /// When the first byte of the frame must have been written. A call that has started by then continues
     /// until its deadline. Default: no such limit.
     pub start_by: Option<Instant>,
-    /// When [`PendingResponse::until_overdue`](crate::PendingResponse::until_overdue) stops waiting. The request
-    /// continues. Default: never.
+    /// When [`PendingResponse::until_overdue`](crate::PendingResponse::until_overdue) stops waiting. The
+    /// request continues. Default: never.
     pub overdue_at: Option<Instant>,
-    /// How long the call may wait for one dial. It then fails with [`NotStarted`](crate::TransportErrorKind::NotStarted), while the dial
-    /// continues for other calls. Default [`Duration::MAX`], which means no such limit.
+    /// How long the call may wait for one dial. It then fails with
+    /// [`NotStarted`](crate::TransportErrorKind::NotStarted), while the dial continues for other calls.
+    /// Default [`Duration::MAX`], which means no such limit.
     pub connect_within: Duration,
     /// The request class, which selects the admission limit and the write priority. Default [`Class::Data`].
     pub class: Class,

@@ -49,11 +49,11 @@ use crate::codec::{Command, command::Request};
 /// # Ok(()) }
 /// ```
 pub trait Signer: Send + Sync + fmt::Debug {
-    /// The maximum number of bytes that [`sign`](Self::sign) adds to a header: names and values, without the overhead of the
-    /// encoding. Admission charges it before the request is signed.
+    /// The maximum number of bytes that [`sign`](Self::sign) adds to a header: names and values, without the
+    /// overhead of the encoding. Admission charges it before the request is signed.
     ///
-    /// If a signature needs more bytes, because it is longer or has characters that the encoding escapes, the request is admitted
-    /// again with its actual size. It can then be refused, or wait again.
+    /// If a signature needs more bytes, because it is longer or has characters that the encoding escapes, the
+    /// request is admitted again with its actual size. It can then be refused, or wait again.
     fn max_header_bytes(&self) -> usize;
 
     /// Signs the header and body of `request`. The opaque is not signed, so the signature stays valid if the
@@ -86,8 +86,8 @@ impl fmt::Debug for Signing<'_> {
     }
 }
 
-/// Signs with an access key and a secret key, as brokers with access control require: HMAC-SHA1 over the values of all fields and
-/// the body.
+/// Signs with an access key and a secret key, as brokers with access control require: HMAC-SHA1 over the
+/// values of all fields and the body.
 ///
 /// It adds the fields `AccessKey`, `SecurityToken` if there is one, and `Signature`. They override header
 /// fields with the same names. No field may be added after signing. The signature has no timestamp, so a
@@ -187,8 +187,8 @@ impl AclSigner {
         iter::once((ACCESS_KEY, &self.access_key)).chain(token)
     }
 
-    /// The digest of a request: the values of all fields except the signature, sorted by name, and then the body. Of duplicate names
-    /// only the last value counts, as for brokers.
+    /// The digest of a request: the values of all fields except the signature, sorted by name, and then the
+    /// body. Of duplicate names only the last value counts, as for brokers.
     fn digest(&self, mut fields: Vec<(Cow<'_, str>, Cow<'_, str>)>, body: &[u8]) -> HmacSha1 {
         fields.retain(|(name, _)| name != SIGNATURE);
         // Brokers sort by UTF-16 unit. The sort is stable, so the last of duplicate names remains the last.

@@ -12,8 +12,8 @@ use crate::{
     io::peer::{Peer, PeerHash},
 };
 
-/// The resolved addresses without duplicates, with IPv4 and IPv6 alternating, beginning with the family of the first (RFC 8305,
-/// section 4).
+/// The resolved addresses without duplicates, with IPv4 and IPv6 alternating, beginning with the family of
+/// the first (RFC 8305, section 4).
 pub(super) fn interleave(resolved: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut distinct = Vec::new();
     for address in resolved.into_iter().map(canonical) {
@@ -66,7 +66,8 @@ impl PreferredAddresses {
         self.0.lock().get(peer).map(|preferred| preferred.address)
     }
 
-    /// Sets the address for `peer`. `None` removes it, and the next dial starts with the first address of the resolver.
+    /// Sets the address for `peer`. `None` removes it, and the next dial starts with the first address of the
+    /// resolver.
     pub(super) fn set(&self, peer: &Peer, address: Option<SocketAddr>, now: Instant) {
         let mut addresses = self.0.lock();
         let Some(address) = address else {

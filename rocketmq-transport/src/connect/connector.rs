@@ -52,8 +52,8 @@ pub struct DialOptions {
 pub struct DialProgress(Arc<Mutex<Option<Arc<str>>>>);
 
 impl DialProgress {
-    /// Replaces the progress, for example by `10.0.0.1:10911: no answer yet`. At most 2,000 characters are kept, as an
-    /// [`Excerpt`].
+    /// Replaces the progress, for example by `10.0.0.1:10911: no answer yet`. At most 2,000 characters are
+    /// kept, as an [`Excerpt`].
     pub fn note(&self, progress: impl Into<Arc<str>>) {
         let progress = Excerpt::cause(&progress.into()).into();
         *self.0.lock() = Some(progress);

@@ -47,7 +47,8 @@ impl TcpDialer {
         Self { options, refused: Mutex::new(Vec::new()) }
     }
 
-    /// Logs the first refusal of each option. A connection works without any of them, and sandboxes and older systems lack some.
+    /// Logs the first refusal of each option. A connection works without any of them, and sandboxes and older
+    /// systems lack some.
     fn report(&self, option: &'static str, result: io::Result<()>) {
         let Err(error) = result else { return };
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);

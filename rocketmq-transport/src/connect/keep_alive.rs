@@ -14,7 +14,8 @@ use tokio::net::TcpStream;
 /// With the defaults, a connection is closed after two minutes without a sign of life from the peer's host.
 /// On Linux, it is also closed if sent data remains unacknowledged for that long (`TCP_USER_TIMEOUT`).
 ///
-/// If the system refuses an option or its value, connections are made without it, and each connector logs one warning about it.
+/// If the system refuses an option or its value, connections are made without it, and each connector logs one
+/// warning about it.
 ///
 /// # Examples
 ///

@@ -1,4 +1,5 @@
-//! Concurrent dials to the addresses of a peer, of which the first connection wins (Happy Eyeballs, RFC 8305, section 5).
+//! Concurrent dials to the addresses of a peer, of which the first connection wins (Happy Eyeballs, RFC 8305,
+//! section 5).
 
 use std::{
     fmt,
@@ -45,8 +46,8 @@ impl<'a> Race<'a> {
         Self { dialer, dials: dials.collect(), started: 0 }
     }
 
-    /// Starts the next dial when one has failed or [`ATTEMPT_DELAY`] has passed, while the others continue. Returns the first
-    /// connection, or `None` if all dials have failed or the deadline has passed.
+    /// Starts the next dial when one has failed or [`ATTEMPT_DELAY`] has passed, while the others continue.
+    /// Returns the first connection, or `None` if all dials have failed or the deadline has passed.
     pub(super) async fn run(
         &mut self,
         deadline: RequestDeadline,

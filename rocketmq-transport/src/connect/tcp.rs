@@ -145,7 +145,8 @@ impl TcpConnector {
         let mut race = Race::new(&*self.dialer, addresses);
         let connected = race.run(deadline, &progress).await;
         if has_several {
-            // After a failure, the next dial starts with the first address not tried, so that all are tried in the end.
+            // After a failure, the next dial starts with the first address not tried, so that all are tried
+            // in the end.
             let next = connected.as_ref().map(|(address, _)| *address).or_else(|| race.not_tried());
             self.preferred.set(peer, next, Instant::now());
         }

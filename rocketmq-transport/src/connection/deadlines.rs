@@ -141,7 +141,8 @@ impl CallerTimer {
     }
 }
 
-/// Whether the socket may hold a response that arrived before the deadline of `record`. What had arrived by `caught_up` has been read.
+/// Whether the socket may hold a response that arrived before the deadline of `record`. What had arrived by
+/// `caught_up` has been read.
 fn may_have_unread_response(record: &RequestRecord, caught_up: Instant, now: Instant) -> bool {
     let Some(deadline) = record.terms.deadline.at() else { return false };
     // With `ExpiryPolicy::OnSilence`, data that arrived after the deadline matters too.

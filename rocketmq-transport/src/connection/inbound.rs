@@ -1,4 +1,5 @@
-//! Requests sent by the peer. Each is handled in a task of its own, within limits, so that the reader never waits for a handler.
+//! Requests sent by the peer. Each is handled in a task of its own, within limits, so that the reader never
+//! waits for a handler.
 
 use std::{sync::Arc, time::Duration};
 

@@ -43,8 +43,8 @@ pub(crate) struct Liveness {
     /// The number of checks requested so far. Timestamps could not tell them apart, since the clock may not
     /// advance between them.
     checks_requested: AtomicU64,
-    /// How many of those requests the reader has served. Its `Release` publishes the completed requests to the `Acquire` in
-    /// [`catch_up`](Self::catch_up).
+    /// How many of those requests the reader has served. Its `Release` publishes the completed requests to
+    /// the `Acquire` in [`catch_up`](Self::catch_up).
     checks_done: AtomicU64,
     check_done: Notify,
     /// Whether the memory of the last burst was released, and the connection not used since.
@@ -209,8 +209,8 @@ impl Liveness {
         Some(self.peer_version.load(Relaxed)).filter(|version| *version >= 0)
     }
 
-    /// Waits until the reader has processed what the socket holds now, or has ended. Gives up after [`MAX_CATCH_UP`], since the reader
-    /// may not be polled, and the socket may never run empty. Cancel safe.
+    /// Waits until the reader has processed what the socket holds now, or has ended. Gives up after
+    /// [`MAX_CATCH_UP`], since the reader may not be polled, and the socket may never run empty. Cancel safe.
     pub(crate) async fn catch_up(&self) {
         self.request_socket_check();
         let requested = self.checks_requested();

@@ -1,6 +1,7 @@
 //! The reader task: decodes frames and completes the requests they answer.
 //!
-//! It waits for the socket, a stop signal and requests for a socket check. It never runs user code and never waits for a consumer.
+//! It waits for the socket, a stop signal and requests for a socket check. It never runs user code and never
+//! waits for a consumer.
 
 use std::{fmt, io, sync::Arc};
 
@@ -214,8 +215,8 @@ impl fmt::Debug for Reader {
     }
 }
 
-/// The requests that a broker passes on to a consumer, whose response it returns unchanged: `GET_CONSUMER_RUNNING_INFO` and
-/// `CONSUME_MESSAGE_DIRECTLY`.
+/// The requests that a broker passes on to a consumer, whose response it returns unchanged:
+/// `GET_CONSUMER_RUNNING_INFO` and `CONSUME_MESSAGE_DIRECTLY`.
 const PASSED_ON: [Code; 2] = [Code(307), Code(309)];
 /// The maximum number of responses completed under one lock.
 const MAX_RESPONSES_PER_LOCK: usize = 8;

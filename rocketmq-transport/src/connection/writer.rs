@@ -38,7 +38,8 @@ pub(super) struct Writer {
     shared: Arc<ConnectionShared>,
     io: WriteHalf,
     write_report: WriteReport,
-    /// How many bytes are offered per poll. It follows what the socket accepts, since laying out the rest is wasted work.
+    /// How many bytes are offered per poll. It follows what the socket accepts, since laying out the rest is
+    /// wasted work.
     window: usize,
     batch: Batch,
     /// Records taken from the lanes whose frames are not in the batch yet.
@@ -107,7 +108,8 @@ impl Writer {
         (end, self.io)
     }
 
-    /// Offers frames, anew for each poll of the socket, until some bytes were accepted. Flushes them once no frame is left.
+    /// Offers frames, anew for each poll of the socket, until some bytes were accepted. Flushes them once no
+    /// frame is left.
     fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), WriteEnd>> {
         if self.shared.lanes.poll_closed(cx).is_ready() {
             return Poll::Ready(Err(WriteEnd::Stopped));
@@ -132,7 +134,8 @@ impl Writer {
         }
     }
 
-    /// Takes the next frames out of their records for one poll of the socket. They keep their slots in the lanes.
+    /// Takes the next frames out of their records for one poll of the socket. They keep their slots in the
+    /// lanes.
     fn offer(&mut self, now: Instant) {
         let room = self.window.saturating_sub(self.batch.remaining());
         if room == 0 {
@@ -288,7 +291,8 @@ const fn max_window(write_report: WriteReport) -> usize {
     }
 }
 
-/// Doubles the window, up to `max`, if the socket took all of it. Halves it if the socket took less than half of what it was offered.
+/// Doubles the window, up to `max`, if the socket took all of it. Halves it if the socket took less than half
+/// of what it was offered.
 fn next_window(window: usize, accepted: usize, offered: usize, max: usize) -> usize {
     if accepted >= window {
         (2 * window).min(max)
@@ -313,6 +317,7 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 const BURST_FRAMES: usize = 48;
 /// The minimum number of bytes offered, however little the socket takes.
 const MIN_WINDOW: usize = 1 << 10;
-/// The most bytes offered in one write to a stream whose write count is not exact: all of them count as accepted.
+/// The most bytes offered in one write to a stream whose write count is not exact: all of them count as
+/// accepted.
 const MAX_OFFERED_BYTES: usize = 16 << 10;
 const FAR: Duration = Duration::from_secs(86_400 * 365);

@@ -1,10 +1,10 @@
 //! Admission: limits on requests in flight and on retained bytes, per client, peer and class.
 //!
-//! The budgets form a tree, client → peer → class, behind one lock. A permit takes from all of its levels or from none, and no other
-//! caller ever observes a partial claim.
+//! The budgets form a tree, client → peer → class, behind one lock. A permit takes from all of its levels or
+//! from none, and no other caller ever observes a partial claim.
 //!
-//! Data requests and long polls are charged at all three levels. Control requests are charged at their class alone, so that
-//! heartbeats go out while data has exhausted every other limit.
+//! Data requests and long polls are charged at all three levels. Control requests are charged at their class
+//! alone, so that heartbeats go out while data has exhausted every other limit.
 //!
 //! A request is either refused immediately or queued. Waiters with the same class and peer are served in FIFO
 //! order; a peer's classes are served round-robin, and so are the peers.

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 /// A request's deadline: a monotonic instant, together with the timeout (the budget) from which it was
 /// computed.
 ///
-/// It is created once, where a request enters the library, and passed by value through every stage. It can be [capped](Self::capped), but
-/// never extended. A budget of [`Duration::MAX`], or one beyond the range of the clock, means never; a budget of zero means already expired.
+/// It is created once, where a request enters the library, and passed by value through every stage. It can be
+/// [capped](Self::capped), but never extended. A budget of [`Duration::MAX`], or one beyond the range of the
+/// clock, means never; a budget of zero means already expired.
 ///
 /// # Examples
 ///

@@ -17,7 +17,8 @@ use crate::core::{
 
 /// The two lanes of one connection. They need no bound of their own: every queued request holds a permit.
 ///
-/// Their lock protects an `S`, which contains their state. In a connection that is the table of pending requests.
+/// Their lock protects an `S`, which contains their state. In a connection that is the table of pending
+/// requests.
 #[derive(Debug)]
 pub(crate) struct Lanes<S = LaneState> {
     inner: Arc<Mutex<S>>,
@@ -83,10 +84,11 @@ impl<S: AsMut<LaneState>> Lanes<S> {
         drop(removed);
     }
 
-    /// Takes the next records, up to `max_frames` and about `max_bytes`. Their slots stay reserved until the writer
-    /// [frees](Self::free_started) them or [puts the records back](Self::put_back).
+    /// Takes the next records, up to `max_frames` and about `max_bytes`. Their slots stay reserved until the
+    /// writer [frees](Self::free_started) them or [puts the records back](Self::put_back).
     ///
-    /// Control goes first, at most [`MAX_CONTROL_STREAK`] frames while data waits. Within a lane the order is kept.
+    /// Control goes first, at most [`MAX_CONTROL_STREAK`] frames while data waits. Within a lane the order is
+    /// kept.
     pub(crate) fn take(&self, max_frames: usize, max_bytes: usize, batch: &mut Vec<Arc<RequestRecord>>) {
         let mut guard = self.inner.lock();
         let LaneState { control, data, streak, .. } = guard.as_mut();
@@ -232,7 +234,8 @@ impl LaneState {
         }
     }
 
-    /// Queues `record` at the end of its lane. A returned waker is the writer's, to be called after the lock is released.
+    /// Queues `record` at the end of its lane. A returned waker is the writer's, to be called after the lock
+    /// is released.
     #[inline]
     pub(crate) fn push(&mut self, record: &Arc<RequestRecord>) -> Result<Option<Waker>, LanesClosed> {
         if self.closed {
@@ -276,7 +279,8 @@ struct Lane {
 struct Slot {
     /// `None` while the writer has taken it.
     record: Option<Arc<RequestRecord>>,
-    /// A copy, so that the writer does not hold the lock while it fetches a batch of records from the caches of other cores.
+    /// A copy, so that the writer does not hold the lock while it fetches a batch of records from the caches
+    /// of other cores.
     frame_bytes: u64,
 }
 
@@ -300,7 +304,8 @@ impl Lane {
         Some(removed)
     }
 
-    /// Frees an empty slot. It does not exist any more if the lanes were cleared while the writer had taken its record.
+    /// Frees an empty slot. It does not exist any more if the lanes were cleared while the writer had taken
+    /// its record.
     #[inline]
     fn free(&mut self, slot: u32) {
         if self.records.get(slot).is_none() {

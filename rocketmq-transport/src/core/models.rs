@@ -21,7 +21,8 @@ fn check(model: impl Fn() + Send + Sync + 'static) {
     builder.check(model);
 }
 
-/// Polls until the value is ready, and again only after a wake-up. A lost wake-up is a deadlock, which fails the test.
+/// Polls until the value is ready, and again only after a wake-up. A lost wake-up is a deadlock, which fails
+/// the test.
 fn block_on<T>(mut poll: impl FnMut(&Context<'_>) -> Poll<T>) -> T {
     let waker = Arc::new(Unpark(thread::current())).into();
     loop {

@@ -32,7 +32,8 @@ pub(crate) use self::{
 
 /// The requests that await a response on all connections of a transport, keyed by (owner, opaque).
 ///
-/// A concurrent map leads from the owner to the table of its generation, so that connections never contend for a lock.
+/// A concurrent map leads from the owner to the table of its generation, so that connections never contend
+/// for a lock.
 #[derive(Debug)]
 pub(crate) struct PendingRequestTable {
     generations: DashMap<PendingRequestOwner, Arc<GenerationTable>, FxBuildHasher>,

@@ -47,7 +47,8 @@ pub(crate) struct RequestRecord {
     pub(crate) terms: Terms,
     /// The index of its slot in the lane. Accessed only under the lane's lock, hence `Relaxed`.
     lane_slot: AtomicU32,
-    /// Set before the waker is taken, and read after it was registered. The lock orders these, hence `Relaxed`.
+    /// Set before the waker is taken, and read after it was registered. The lock orders these, hence
+    /// `Relaxed`.
     is_overdue: AtomicBool,
     /// How many requests had been made, starting with this one, when its budget ran out; 0 until then. Only
     /// the request's timer uses it, hence `Relaxed`.
@@ -111,8 +112,8 @@ impl RequestRecord {
         self.poll_with(cx.waker().clone())
     }
 
-    /// [`poll_outcome`](Self::poll_outcome) with a new waker. Wakers are foreign code: they are cloned and dropped outside the
-    /// lock.
+    /// [`poll_outcome`](Self::poll_outcome) with a new waker. Wakers are foreign code: they are cloned and
+    /// dropped outside the lock.
     #[cold]
     fn poll_with(&self, waker: Waker) -> Poll<(Outcome, StageClock)> {
         let mut inner = self.inner.lock();
@@ -125,7 +126,8 @@ impl RequestRecord {
         Poll::Pending
     }
 
-    /// Tells the caller that the request is overdue. It continues, and the caller's next poll registers a waker again.
+    /// Tells the caller that the request is overdue. It continues, and the caller's next poll registers a
+    /// waker again.
     pub(crate) fn mark_overdue(&self) {
         self.is_overdue.store(true, Relaxed);
         let waker = self.inner.lock().waker.take();

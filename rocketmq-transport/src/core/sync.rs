@@ -11,7 +11,8 @@ use loom::sync::Mutex as Inner;
 #[cfg(not(rocketmq_loom))]
 use std::sync::Mutex as Inner;
 
-/// A mutex without poisoning. No foreign code runs under these locks, so a panic cannot leave a value half changed.
+/// A mutex without poisoning. No foreign code runs under these locks, so a panic cannot leave a value half
+/// changed.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(Inner<T>);
 

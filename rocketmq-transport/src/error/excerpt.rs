@@ -100,7 +100,8 @@ impl<T: Display> fmt::Debug for Excerpt<T> {
 /// Use it for logs and for lists of errors, which cannot carry a source chain. Each message is an [`Excerpt`]
 /// of up to 2,000 characters, enough to list the failures of several addresses.
 ///
-/// A cause is omitted if the text before it already ends with it: some errors include the text of their source.
+/// A cause is omitted if the text before it already ends with it: some errors include the text of their
+/// source.
 ///
 /// # Examples
 ///

@@ -91,8 +91,8 @@ pub enum RequestFault {
 pub enum WrongOpaque {
     /// The request's opaque with all bits inverted, so that it normally matches no request.
     Unknown,
-    /// The opaque of the latest request on another connection, or as `Unknown` if there was none. If a request in flight on this
-    /// connection has the same opaque, the response completes that request.
+    /// The opaque of the latest request on another connection, or as `Unknown` if there was none. If a
+    /// request in flight on this connection has the same opaque, the response completes that request.
     Foreign,
 }
 
@@ -107,8 +107,8 @@ pub enum ConnectionFault {
     /// The server does not listen, so the operating system refuses new connections, for as long as the script
     /// contains this fault.
     ///
-    /// `skip` and `times` have no effect, since refused connections cannot be counted. Open connections continue. Without a
-    /// listening socket the fault has no effect.
+    /// `skip` and `times` have no effect, since refused connections cannot be counted. Open connections
+    /// continue. Without a listening socket the fault has no effect.
     Refuse,
     /// The server stops reading after a number of bytes. The connection stays open until the server shuts
     /// down, even if the client has closed it.
@@ -120,7 +120,8 @@ pub enum ConnectionFault {
     Cut {
         /// The direction whose bytes are counted.
         direction: Direction,
-        /// The number of bytes. 0 means at once for [`Direction::In`], and in place of the first byte for [`Direction::Out`].
+        /// The number of bytes. 0 means at once for [`Direction::In`], and in place of the first byte for
+        /// [`Direction::Out`].
         after: u64,
         /// How the connection is closed.
         how: Cut,

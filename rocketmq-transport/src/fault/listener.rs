@@ -14,8 +14,8 @@ use crate::{
     server::Incoming,
 };
 
-/// The connections of `listener`, with the faults of `script`. While the script refuses connections the socket is closed, and
-/// another process may take its port. Afterwards the server listens on `address` again.
+/// The connections of `listener`, with the faults of `script`. While the script refuses connections the
+/// socket is closed, and another process may take its port. Afterwards the server listens on `address` again.
 pub(super) fn incoming(
     listener: TcpListener,
     address: SocketAddr,

@@ -33,8 +33,8 @@ impl Abort for TcpStream {
 ///
 /// Requires the `fault-script` feature.
 ///
-/// After a [`Cut`], written bytes are discarded. Received bytes are read or discarded, depending on the `Cut`, up to the end of the
-/// stream.
+/// After a [`Cut`], written bytes are discarded. Received bytes are read or discarded, depending on the
+/// `Cut`, up to the end of the stream.
 pub struct FaultyStream<S> {
     /// `None` after a reset.
     io: Option<S>,

@@ -10,8 +10,8 @@ use std::{
 
 use crate::error::excerpt::{Excerpt, needs_escape};
 
-/// A remote address as configured: `host:port`. The host is a name, an IPv4 address, or an IPv6 address in brackets. Cheap
-/// to clone.
+/// A remote address as configured: `host:port`. The host is a name, an IPv4 address, or an IPv6 address in
+/// brackets. Cheap to clone.
 ///
 /// A scheme such as `http://` is not allowed. The address is safe to log: a host is at most 253 bytes long
 /// and contains no invisible characters.

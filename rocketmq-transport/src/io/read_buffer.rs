@@ -13,9 +13,9 @@ use crate::codec::{Command, FrameError, FrameLimits, announced_len, decode};
 
 /// Reads a stream and takes frames out of it.
 ///
-/// Each frame gets memory of its own: a command that is kept alive keeps at most twice its length allocated, or
-/// [`CHUNK_LEN`] bytes if it is small. The buffer itself stays small. A larger frame grows it as it arrives, up to
-/// the exact length of the frame, and then takes over its memory.
+/// Each frame gets memory of its own: a command that is kept alive keeps at most twice its length allocated,
+/// or [`CHUNK_LEN`] bytes if it is small. The buffer itself stays small. A larger frame grows it as it
+/// arrives, up to the exact length of the frame, and then takes over its memory.
 pub(crate) struct ReadBuffer {
     bytes: Vec<u8>,
     /// The position of the first byte that has not been taken.
@@ -24,7 +24,8 @@ pub(crate) struct ReadBuffer {
     read_len: usize,
     /// Memory for the next small frames.
     chunk: BytesMut,
-    /// The memory of dropped frames. An allocator would return it to the system after each burst, and the next one would fault it in again.
+    /// The memory of dropped frames. An allocator would return it to the system after each burst, and the
+    /// next one would fault it in again.
     spare: Option<Arc<SpareBuffers>>,
 }
 
@@ -58,8 +59,8 @@ impl ReadBuffer {
         }
     }
 
-    /// Reads once and returns the number of bytes, which is 0 at the end of the stream. The caller must have taken
-    /// every whole frame.
+    /// Reads once and returns the number of bytes, which is 0 at the end of the stream. The caller must have
+    /// taken every whole frame.
     ///
     /// Cancel safe: bytes that were read are in the buffer.
     pub(crate) async fn fill(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
@@ -143,8 +144,8 @@ impl ReadBuffer {
         let wanted = if frame_len <= MAX_READ {
             frame_len.max(self.read_len)
         } else if capacity - arrived < MIN_READ {
-            // No memory is reserved for an announced length alone: the buffer doubles with the bytes that arrive,
-            // starting at `MAX_READ`.
+            // No memory is reserved for an announced length alone: the buffer doubles with the bytes that
+            // arrive, starting at `MAX_READ`.
             frame_len.min((2 * arrived).max(MAX_READ))
         } else {
             capacity
@@ -199,7 +200,8 @@ fn copy_to_chunk(chunk: &mut BytesMut, frame: &[u8]) -> Bytes {
 /// The limits of the memory for one read. A larger frame may need more.
 const MIN_READ: usize = 8 << 10;
 const MAX_READ: usize = 64 << 10;
-/// How far a read goes beyond a large frame. It shows the length of the next one, or that the socket is empty.
+/// How far a read goes beyond a large frame. It shows the length of the next one, or that the socket is
+/// empty.
 const READ_AHEAD: usize = 256;
 /// The most buffers that are kept for later reads.
 const MAX_SPARE: usize = 16;

@@ -28,8 +28,8 @@ pub struct Stream {
 pub enum WriteReport {
     /// Bytes that a write has not reported as accepted are never sent: plain TCP, in-memory pipes.
     Exact,
-    /// A write may have sent more bytes than it reported, as with a layer that encrypts or buffers. All offered bytes count as
-    /// accepted, and one write offers at most 16 KiB.
+    /// A write may have sent more bytes than it reported, as with a layer that encrypts or buffers. All
+    /// offered bytes count as accepted, and one write offers at most 16 KiB.
     Offered,
 }
 

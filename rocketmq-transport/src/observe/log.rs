@@ -16,8 +16,9 @@ use crate::{
 
 /// The fields logged for a failed request, as a `warn` event with the target `rocketmq::request`.
 ///
-/// The layer nearest the application writes the line, with [`log_failure!`](crate::log_failure), and may add fields of its
-/// own. Fields that are `None` are left out. Bodies, field values, keys and secrets are never part of it.
+/// The layer nearest the application writes the line, with [`log_failure!`](crate::log_failure), and may add
+/// fields of its own. Fields that are `None` are left out. Bodies, field values, keys and secrets are never
+/// part of it.
 ///
 /// # Examples
 ///

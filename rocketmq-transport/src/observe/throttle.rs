@@ -169,8 +169,8 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
         LogDecision::Suppress { report_at }
     }
 
-    /// Takes the suppressed events of the windows that have ended at `now`. Also returns when the next window with
-    /// suppressed events ends.
+    /// Takes the suppressed events of the windows that have ended at `now`. Also returns when the next window
+    /// with suppressed events ends.
     pub fn take_due(&self, now: Instant) -> (Vec<Suppressed<K, S>>, Option<Instant>) {
         let mut windows = self.windows();
         let mut due = Vec::new();

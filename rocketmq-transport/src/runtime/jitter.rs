@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Returns a random duration from half of `longest` to `longest`, so that clients that failed together do not retry together.
+/// Returns a random duration from half of `longest` to `longest`, so that clients that failed together do not
+/// retry together.
 ///
 /// # Examples
 ///

@@ -99,11 +99,13 @@ impl From<Panicked> for std::io::Error {
 
 /// Runs user code.
 pub(crate) fn catch<T>(user_code: UserCode, run: impl FnOnce() -> T) -> Result<T, Panicked> {
-    // Unwind safe: state that is left inconsistent belongs to the user code, which is not called again for this request.
+    // Unwind safe: state that is left inconsistent belongs to the user code, which is not called again for
+    // this request.
     catch_unwind(AssertUnwindSafe(run)).map_err(|payload| Panicked::new(user_code, payload))
 }
 
-/// Runs a future of user code. Cancel safe if `future` is. A panic while a pending `future` is dropped is not caught.
+/// Runs a future of user code. Cancel safe if `future` is. A panic while a pending `future` is dropped is not
+/// caught.
 pub(crate) async fn catch_async<F: Future>(user_code: UserCode, future: F) -> Result<F::Output, Panicked> {
     let mut future = pin!(future);
     poll_fn(|cx| match catch(user_code, || future.as_mut().poll(cx)) {

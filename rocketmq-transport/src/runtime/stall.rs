@@ -18,11 +18,12 @@ use crate::core::sync::Mutex;
 /// Measures a task's stalls while requests depend on it. A stall is the time by which the task checks in
 /// late. Any thread can observe a stall that is still in progress.
 ///
-/// A task that [runs](Self::run) the meter checks in every [`INTERVAL`], so a stall appears up to that much shorter than it was. Without
-/// requests, no timer is set.
+/// A task that [runs](Self::run) the meter checks in every [`INTERVAL`], so a stall appears up to that much
+/// shorter than it was. Without requests, no timer is set.
 #[derive(Debug, Default)]
 pub(crate) struct StallMeter {
-    /// Whether a check is due, for requests to read without the lock. It is only written under the lock, hence `Relaxed`.
+    /// Whether a check is due, for requests to read without the lock. It is only written under the lock,
+    /// hence `Relaxed`.
     is_watching: AtomicBool,
     began: Notify,
     checks: Mutex<Checks>,

@@ -147,7 +147,8 @@ impl TaskRuntime {
                 task.await;
             }
         });
-        // A runtime that has shut down drops the outer future before `spawn` returns. The task is then still in the slot.
+        // A runtime that has shut down drops the outer future before `spawn` returns. The task is then still
+        // in the slot.
         let refused = if spawned.is_finished() { slot.lock().take() } else { None };
         refused.map_or(Ok(()), Err)
     }
@@ -163,8 +164,8 @@ pub(crate) fn current_runtime() -> Option<runtime::Id> {
     Handle::try_current().ok().map(|runtime| runtime.id())
 }
 
-/// How long to wait for the end of tasks that were stopped or have reached their limit. A runtime that is driven polls each of them
-/// within this time.
+/// How long to wait for the end of tasks that were stopped or have reached their limit. A runtime that is
+/// driven polls each of them within this time.
 pub(crate) const TASK_END_GRACE: Duration = Duration::from_millis(100);
 /// How long a task may wait for its first poll before its runtime counts as stalled.
 const MAX_POLL_DELAY: Duration = Duration::from_secs(1);

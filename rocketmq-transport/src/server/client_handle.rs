@@ -14,7 +14,8 @@ use crate::codec::{
     command::{Opaque, Request},
 };
 
-/// Sends requests to one client of a server. [`Handler::connected`](crate::Handler::connected) receives it. Cheap to clone.
+/// Sends requests to one client of a server. [`Handler::connected`](crate::Handler::connected) receives it.
+/// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClientHandle {
     frames: mpsc::Sender<Vec<u8>>,

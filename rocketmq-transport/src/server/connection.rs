@@ -52,8 +52,8 @@ pub(crate) async fn serve_stream(
 
 /// The server's side of one client connection.
 ///
-/// A single task reads requests, starts their tasks and writes the responses. It does not read while too many requests are in
-/// flight or too many bytes wait for the socket, which applies backpressure to the client.
+/// A single task reads requests, starts their tasks and writes the responses. It does not read while too many
+/// requests are in flight or too many bytes wait for the socket, which applies backpressure to the client.
 pub(super) struct ServerConnection<R: Responder> {
     input: ReadBuffer,
     /// The tasks of the requests in flight.
@@ -95,7 +95,8 @@ impl<R: Responder> ServerConnection<R> {
         }
     }
 
-    /// Serves the client until it closes the connection or is idle for too long, the stream fails, or `stop` is cancelled.
+    /// Serves the client until it closes the connection or is idle for too long, the stream fails, or `stop`
+    /// is cancelled.
     pub(super) async fn run(mut self, stream: Stream, stop: CancellationToken) -> CloseCause {
         let (mut read, mut write) = stream.into_halves();
         let (client, notifications) = ClientHandle::new(&self.open.shared.config, self.end_of_stream.clone());
@@ -118,8 +119,8 @@ impl<R: Responder> ServerConnection<R> {
         cause
     }
 
-    /// Reads, handles and writes until the connection is drained, or fails. `notifications` are the frames of the client's
-    /// [`ClientHandle`].
+    /// Reads, handles and writes until the connection is drained, or fails. `notifications` are the frames of
+    /// the client's [`ClientHandle`].
     async fn exchange(
         &mut self,
         read: &mut ReadHalf,

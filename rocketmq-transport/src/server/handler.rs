@@ -26,7 +26,8 @@ pub trait Handler: Send + Sync + 'static {
     /// is left to the panic hook, since it may contain user data.
     fn handle(&self, request: Command, remote: SocketAddr) -> impl Future<Output = Option<Response>> + Send;
 
-    /// Called when the client at `remote` has connected, before its first request. `client` sends requests to it.
+    /// Called when the client at `remote` has connected, before its first request. `client` sends requests to
+    /// it.
     ///
     /// This must not block. A panic is logged and has no other effect.
     fn connected(&self, remote: SocketAddr, client: ClientHandle) {

@@ -34,7 +34,8 @@ impl OutputBuffer {
         self.unflushed || !self.bytes.is_empty()
     }
 
-    /// Adds `response` with `opaque`. If it cannot be encoded, or its header panics, a failure with the reason is added in its place.
+    /// Adds `response` with `opaque`. If it cannot be encoded, or its header panics, a failure with the
+    /// reason is added in its place.
     pub(super) fn push(
         &mut self,
         response: &Response,

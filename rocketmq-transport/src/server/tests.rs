@@ -60,7 +60,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> FrameClient<S> {
     }
 }
 
-/// A handler controlled by the body of each request: `wait`, `panic`, `nothing`, `large`, or any other to be echoed.
+/// A handler controlled by the body of each request: `wait`, `panic`, `nothing`, `large`, or any other to be
+/// echoed.
 struct ScriptedHandler {
     started: AtomicUsize,
     running: AtomicUsize,

@@ -45,8 +45,9 @@ impl LogSink {
     /// Starts to capture events.
     #[must_use]
     pub fn install() -> Self {
-        // If the process has a single dispatcher, tracing caches the interest in an event for all threads, as given by the
-        // default dispatcher of the thread that logs it first. With a second dispatcher it checks the current one each time.
+        // If the process has a single dispatcher, tracing caches the interest in an event for all threads, as
+        // given by the default dispatcher of the thread that logs it first. With a second dispatcher it
+        // checks the current one each time.
         static SECOND_DISPATCHER: OnceLock<Dispatch> = OnceLock::new();
         SECOND_DISPATCHER.get_or_init(|| Dispatch::new(Disabled));
         let lines = Arc::new(Mutex::new(Vec::new()));

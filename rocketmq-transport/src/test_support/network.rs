@@ -77,7 +77,8 @@ impl Network {
     }
 
     /// Sets the number of bytes that new connections accept from the transport. Further writes wait for
-    /// [`ScriptedPeer::accept_only`] or [`ScriptedPeer::accept_all`]. Default: no limit other than the capacity.
+    /// [`ScriptedPeer::accept_only`] or [`ScriptedPeer::accept_all`]. Default: no limit other than the
+    /// capacity.
     pub fn set_allowance(&self, bytes: u64) {
         self.connector.settings().allowance = bytes;
     }

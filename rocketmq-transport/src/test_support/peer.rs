@@ -123,7 +123,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
         }
     }
 
-    /// Reads the next `bytes` bytes, which need not be a frame. [`expect`](Self::expect) continues after them.
+    /// Reads the next `bytes` bytes, which need not be a frame. [`expect`](Self::expect) continues after
+    /// them.
     ///
     /// # Panics
     ///
@@ -210,7 +211,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
         self.send_raw(&frame.expect("a request without fields fits")).await;
     }
 
-    /// Sends `bytes`, which need not be a frame. Errors are ignored: the transport may have closed the connection.
+    /// Sends `bytes`, which need not be a frame. Errors are ignored: the transport may have closed the
+    /// connection.
     ///
     /// # Cancel safety
     ///
@@ -229,8 +231,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedPeer<S> {
         let _ = self.stream.io.shutdown().await;
     }
 
-    /// The underlying stream, for example to be served by a handler under a [fault script](crate::fault). Bytes that were read
-    /// and not returned are lost.
+    /// The underlying stream, for example to be served by a handler under a [fault script](crate::fault).
+    /// Bytes that were read and not returned are lost.
     pub fn into_stream(self) -> S {
         self.stream.io
     }
@@ -243,7 +245,8 @@ impl ScriptedPeer<PipeEnd> {
         self.stream.io.accepted()
     }
 
-    /// Accepts up to `bytes` more from the transport, as the capacity allows. `at_limit` applies to writes after that.
+    /// Accepts up to `bytes` more from the transport, as the capacity allows. `at_limit` applies to writes
+    /// after that.
     pub fn accept_only(&self, bytes: u64, at_limit: AtLimit) {
         self.stream.io.accept_only(bytes, at_limit);
     }

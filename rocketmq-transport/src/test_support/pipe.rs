@@ -19,8 +19,8 @@ use crate::fault::Abort;
 ///
 /// Requires the `test-support` feature.
 ///
-/// Each direction holds a bounded number of bytes. Dropping an end closes both directions: the other end reads the remaining
-/// bytes, then the end of the stream, and its writes fail.
+/// Each direction holds a bounded number of bytes. Dropping an end closes both directions: the other end
+/// reads the remaining bytes, then the end of the stream, and its writes fail.
 #[derive(Debug)]
 pub struct PipeEnd {
     incoming: Arc<PipeBuffer>,
@@ -48,7 +48,8 @@ impl PipeEnd {
         self.incoming.accepted()
     }
 
-    /// Accepts up to `bytes` more from the other end, as the capacity allows. `at_limit` applies to writes after that.
+    /// Accepts up to `bytes` more from the other end, as the capacity allows. `at_limit` applies to writes
+    /// after that.
     pub fn accept_only(&self, bytes: u64, at_limit: AtLimit) {
         self.incoming.accept_only(bytes, at_limit);
     }
@@ -68,7 +69,8 @@ impl PipeEnd {
         self.incoming.release_flush();
     }
 
-    /// Resets both directions: reads and writes of the other end fail with `kind`, and bytes in flight are lost.
+    /// Resets both directions: reads and writes of the other end fail with `kind`, and bytes in flight are
+    /// lost.
     pub fn reset(self, kind: io::ErrorKind) {
         for direction in [&self.incoming, &self.parts] {
             direction.close(PipeClose::Reset(kind));

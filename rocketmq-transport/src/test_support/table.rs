@@ -135,8 +135,8 @@ impl<'a> Generation<'a> {
         self.shared.owner()
     }
 
-    /// Registers a request with the next opaque. Its frame counts as written. `None` if the generation is retired or the budget is
-    /// used up.
+    /// Registers a request with the next opaque. Its frame counts as written. `None` if the generation is
+    /// retired or the budget is used up.
     #[must_use]
     pub fn register(&'a self, deadline: RequestDeadline) -> Option<PendingRequest<'a>> {
         let now = Instant::now();
@@ -149,8 +149,8 @@ impl<'a> Generation<'a> {
         Some(PendingRequest { record, shared: &self.shared })
     }
 
-    /// Registers a request with the next opaque and queues its frame, which is never written. `None` if the generation is retired
-    /// or the budget is used up.
+    /// Registers a request with the next opaque and queues its frame, which is never written. `None` if the
+    /// generation is retired or the budget is used up.
     #[must_use]
     pub fn queue(&'a self, deadline: RequestDeadline) -> Option<PendingRequest<'a>> {
         let now = Instant::now();

@@ -36,7 +36,8 @@ pub async fn settle() {
 ///
 /// Requires the `test-support` feature.
 ///
-/// The clock counts as paused, so a test can skip a wait with [`advance`]. It occupies a blocking thread until the runtime ends.
+/// The clock counts as paused, so a test can skip a wait with [`advance`]. It occupies a blocking thread
+/// until the runtime ends.
 ///
 /// # Panics
 ///
@@ -65,7 +66,8 @@ pub fn steady_clock() {
     });
 }
 
-/// Waits for `future` and panics after [`MAX_WAIT`], so that a test does not hang. `what` is for the panic message.
+/// Waits for `future` and panics after [`MAX_WAIT`], so that a test does not hang. `what` is for the panic
+/// message.
 pub(super) async fn with_time_limit<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(MAX_WAIT, future).await {
         Ok(output) => output,

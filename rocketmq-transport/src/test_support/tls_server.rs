@@ -67,7 +67,8 @@ impl TlsServer {
         ServerConnection::new(Arc::clone(self.0.config())).expect("a valid configuration")
     }
 
-    /// Listens on a free port of 127.0.0.1, and relays each connection in plain text to `server`, as long as the runtime runs.
+    /// Listens on a free port of 127.0.0.1, and relays each connection in plain text to `server`, as long as
+    /// the runtime runs.
     ///
     /// # Errors
     ///

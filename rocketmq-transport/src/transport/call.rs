@@ -120,8 +120,8 @@ pub trait RequestFuture: Future + Send + Unpin {
     /// arrive. A response that has just arrived is kept. Returns `None` if the future has completed or the
     /// request was not yet queued on a connection.
     ///
-    /// If its first byte was not sent yet, the request is withdrawn, and [`LateAnswer::wait`] returns `None` at once. The future panics if it
-    /// is polled again.
+    /// If its first byte was not sent yet, the request is withdrawn, and [`LateAnswer::wait`] returns `None`
+    /// at once. The future panics if it is polled again.
     fn abandon(&mut self) -> Option<LateAnswer>;
 }
 

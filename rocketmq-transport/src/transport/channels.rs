@@ -29,7 +29,8 @@ pub(crate) type ChannelMap = HashMap<Peer, Arc<Channel>, PeerHash>;
 pub(crate) struct Channels {
     pub(crate) deps: ChannelDeps,
     pub(crate) budget: BudgetTree,
-    /// A copy of the map, which requests read without a shared counter or lock. It may lack new channels and hold evicted ones.
+    /// A copy of the map, which requests read without a shared counter or lock. It may lack new channels and
+    /// hold evicted ones.
     copy: ArcSwap<ChannelMap>,
     all: Mutex<All>,
 }
@@ -199,5 +200,6 @@ impl Channels {
     }
 }
 
-/// The average number of channels copied per miss. With up to this many peers, the copy is renewed with every miss.
+/// The average number of channels copied per miss. With up to this many peers, the copy is renewed with every
+/// miss.
 const COPIED_PER_MISS: usize = 16;

@@ -45,7 +45,8 @@ pub(crate) async fn check_connection(
     }
 }
 
-/// The [version](crate::Transport::peer_version) of `peer`, for a request with `options`. Sends `probe` unless it is known. Cancel safe.
+/// The [version](crate::Transport::peer_version) of `peer`, for a request with `options`. Sends `probe`
+/// unless it is known. Cancel safe.
 pub(crate) async fn peer_version(
     channels: &Arc<Channels>,
     peer: &Peer,

@@ -34,7 +34,8 @@ fn connector(config: TlsConfig) -> TlsConnector {
     TlsConnector::new(config, Arc::new(tcp)).expect("valid settings")
 }
 
-/// Resolves every name to 127.0.0.1. The system may also resolve `localhost` to `::1`, where another test can have the same port.
+/// Resolves every name to 127.0.0.1. The system may also resolve `localhost` to `::1`, where another test can
+/// have the same port.
 #[derive(Debug)]
 struct Loopback;
 

@@ -1,6 +1,7 @@
 //! The memory of an idle connection, and that of a stored response.
 //!
-//! All tasks run on one thread, because allocations are counted per thread. Those of the peer are not counted.
+//! All tasks run on one thread, because allocations are counted per thread. Those of the peer are not
+//! counted.
 
 use std::{sync::Arc, time::Duration};
 

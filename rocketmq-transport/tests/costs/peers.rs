@@ -65,7 +65,8 @@ fn ten_thousand_peers_use_the_same_memory_each_and_none_after_they_are_idle() {
             elapse(&runtime, 4);
             assert!(transport.usage().peers.is_empty() && transport.usage().is_idle());
         });
-        // The runtime keeps the capacity of its queue, which had all these tasks at once: up to three per connection.
+        // The runtime keeps the capacity of its queue, which had all these tasks at once: up to three per
+        // connection.
         let kept = everything.bytes_current;
         assert!(kept <= 10_000 * 32, "{kept} bytes are left of {connections} connections");
         assert_eq!(runtime.metrics().num_alive_tasks(), 0);

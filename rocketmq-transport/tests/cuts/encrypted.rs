@@ -59,7 +59,8 @@ impl EncryptedPeer {
         bytes
     }
 
-    /// The encrypted responses to all requests so far, each with the number of its request and the position of its end.
+    /// The encrypted responses to all requests so far, each with the number of its request and the position
+    /// of its end.
     fn responses(&mut self) -> (Vec<u8>, Vec<(usize, usize)>) {
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
         for request in decoded(&self.received) {
@@ -71,8 +72,8 @@ impl EncryptedPeer {
     }
 }
 
-/// Makes three calls on an encrypted stream that accepts `allowance` bytes, those of the handshake included, and is then cut. Returns also the
-/// number of bytes that the peer has received, and that of the responses.
+/// Makes three calls on an encrypted stream that accepts `allowance` bytes, those of the handshake included,
+/// and is then cut. Returns also the number of bytes that the peer has received, and that of the responses.
 async fn exchange(
     server: &TlsServer,
     bodies: [usize; 3],

@@ -100,7 +100,8 @@ pub(crate) fn start_calls(transport: &Transport, bodies: [usize; 3]) -> [Call; 3
     })
 }
 
-/// Settings whose first opaques have the same length, so that the length of an exchange does not depend on which call gets which.
+/// Settings whose first opaques have the same length, so that the length of an exchange does not depend on
+/// which call gets which.
 pub(crate) fn config() -> TransportConfig {
     let mut config = TransportConfig::default();
     config.first_opaque = -999_999;
@@ -136,7 +137,8 @@ impl ExchangeResult {
         );
     }
 
-    /// Checks a stream with an exact write count: a request is `NotSent` exactly if the peer has not decoded it.
+    /// Checks a stream with an exact write count: a request is `NotSent` exactly if the peer has not decoded
+    /// it.
     pub(crate) fn check_exactly(&self) {
         self.check();
         for (number, call) in self.calls.iter().enumerate() {

@@ -1,8 +1,8 @@
-//! Cuts a stream after each number of bytes, in both directions and in several ways. The certainty of each call must
-//! agree with the frames that the peer has decoded.
+//! Cuts a stream after each number of bytes, in both directions and in several ways. The certainty of each
+//! call must agree with the frames that the peer has decoded.
 //!
-//! `encrypted` does the same with the bytes of TLS. The streams are in memory, except in `sockets`, which does the same with TCP. Its long run writes its counts to
-//! `target/tmp/cuts.md`:
+//! `encrypted` does the same with the bytes of TLS. The streams are in memory, except in `sockets`, which
+//! does the same with TCP. Its long run writes its counts to `target/tmp/cuts.md`:
 //!
 //! ```text
 //! CUTS=100000 cargo test -p rocketmq-transport --features test-support,tls --test cuts sockets
@@ -99,7 +99,8 @@ async fn bytes_not_offered_to_a_buffering_stream_are_not_sent() {
         for cut in [Cut::Closed, Cut::Reset, Cut::WritesReset] {
             let ended = exchange(settings, 0, PeerResponse::Bytes(0), cut).await;
             ended.check();
-            // The third frame is not in the first offer of 16 KiB, and the first slice has only the first header.
+            // The third frame is not in the first offer of 16 KiB, and the first slice has only the first
+            // header.
             assert_eq!(ended.stages(), [Stage::Writing, second, Stage::BeforeWrite]);
         }
     }

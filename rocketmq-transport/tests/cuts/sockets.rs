@@ -1,5 +1,5 @@
-//! Cuts TCP connections on loopback, where the system buffers data in between: with FIN, RST and half-close, for a few
-//! frames and in the middle of a batch.
+//! Cuts TCP connections on loopback, where the system buffers data in between: with FIN, RST and half-close,
+//! for a few frames and in the middle of a batch.
 
 use std::{
     collections::BTreeMap,

@@ -15,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(crate) enum ReportedBytes {
     /// The number of bytes that were sent.
     Exactly,
-    /// Fewer bytes than were sent. All offered bytes are sent at once, as by a layer that encrypts or buffers.
+    /// Fewer bytes than were sent. All offered bytes are sent at once, as by a layer that encrypts or
+    /// buffers.
     Fewer,
 }
 
@@ -24,7 +25,8 @@ pub(crate) enum ReportedBytes {
 pub(crate) enum Cut {
     /// The peer closes both directions. Its bytes can still be read; writes fail.
     Closed,
-    /// The peer ends its own direction and continues to read. The reader of the transport is woken before the writer.
+    /// The peer ends its own direction and continues to read. The reader of the transport is woken before the
+    /// writer.
     HalfClosed,
     /// The same, but the writer is woken first.
     HalfClosedWriterFirst,
@@ -32,7 +34,8 @@ pub(crate) enum Cut {
     HalfClosedAndStalled,
     /// Reads fail after the bytes of the peer were read. Writes fail.
     Reset,
-    /// Writes fail. The bytes of the peer can be read, but the reader is not woken yet, and the stream has no end.
+    /// Writes fail. The bytes of the peer can be read, but the reader is not woken yet, and the stream has no
+    /// end.
     WritesReset,
 }
 

@@ -142,8 +142,8 @@ async fn no_connection_is_retired_while_four_others_drain() {
     exchange(&client, &mut fifth).await;
     assert_eq!(network.dials(), 5);
 
-    // One of the four has no request in flight any more. The fifth can be retired now, and the one that has only
-    // tombstones is closed to make room.
+    // One of the four has no request in flight any more. The fifth can be retired now, and the one that has
+    // only tombstones is closed to make room.
     let (mut first, responded, caller) = draining.remove(0);
     first.respond(&responded).await;
     caller.succeeds().await;

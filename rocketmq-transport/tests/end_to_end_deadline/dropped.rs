@@ -41,7 +41,8 @@ async fn frozen(stage: Stage) -> (Frozen, InFlight<Completed>) {
 }
 
 impl Frozen {
-    /// Checks that only the holder and `tombstones` are in use, and that the peer then reads `frames` of the request.
+    /// Checks that only the holder and `tombstones` are in use, and that the peer then reads `frames` of the
+    /// request.
     async fn assert_remaining(mut self, tombstones: u64, frames: u64) {
         let usage = self.client.usage();
         let held = u64::from(self.holder.is_some());

@@ -24,8 +24,8 @@ fn listen() -> (TcpListener, Peer) {
     (listener, peer)
 }
 
-/// Lets 1,000 requests of 1 KiB expire while the peer reads nothing. Returns how many were withdrawn, after checking that exactly the
-/// others arrive.
+/// Lets 1,000 requests of 1 KiB expire while the peer reads nothing. Returns how many were withdrawn, after
+/// checking that exactly the others arrive.
 async fn withdrawn<S>(connector: impl Connector + 'static, name: Peer, accept: impl Future<Output = S>) -> u64
 where
     S: AsyncRead + AsyncWrite + Unpin,

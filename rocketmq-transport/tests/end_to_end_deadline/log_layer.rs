@@ -1,5 +1,5 @@
-//! A log layer that calls the transports of the running test whenever something is logged. It would deadlock if the
-//! transport logged while it holds a lock.
+//! A log layer that calls the transports of the running test whenever something is logged. It would deadlock
+//! if the transport logged while it holds a lock.
 
 use std::{
     cell::RefCell,

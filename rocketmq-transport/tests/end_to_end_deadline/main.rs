@@ -1,5 +1,5 @@
-//! One request under one deadline: the stage in which it fails, whether the peer may have acted, and that other requests are
-//! not affected. The peer counts what it receives.
+//! One request under one deadline: the stage in which it fails, whether the peer may have acted, and that
+//! other requests are not affected. The peer counts what it receives.
 //!
 //! Time is paused and pipes are in memory, except in the tests with sockets.
 

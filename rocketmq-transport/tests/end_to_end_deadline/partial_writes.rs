@@ -10,8 +10,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::support::*;
 
-/// A request whose frame can be checked: the field has its number and the length of the body, and the body is filled
-/// with the low byte of the number.
+/// A request whose frame can be checked: the field has its number and the length of the body, and the body is
+/// filled with the low byte of the number.
 fn self_consistent(number: u64, rng: &mut Rng) -> TestRequest {
     let largest = if number.is_multiple_of(50) { 64 << 10 } else { 2 << 10 };
     let body = vec![number as u8; rng.usize(..largest)];
@@ -26,8 +26,9 @@ fn assert_self_consistent(frame: &Command) {
     assert!(frame.body().iter().all(|byte| *byte == number as u8), "bytes of another request in {number}");
 }
 
-/// Reads chunks of 1 to 37 bytes until nothing arrives, and checks each frame. In between, it advances the clock by a
-/// millisecond and drops some callers. Returns the number of frames and the length of an incomplete one.
+/// Reads chunks of 1 to 37 bytes until nothing arrives, and checks each frame. In between, it advances the
+/// clock by a millisecond and drops some callers. Returns the number of frames and the length of an
+/// incomplete one.
 async fn read_in_chunks(
     peer: &mut ScriptedPeer,
     rng: &mut Rng,

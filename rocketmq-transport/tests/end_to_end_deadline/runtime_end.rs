@@ -1,4 +1,5 @@
-//! The shutdown of a runtime during a call or a dial. Its tasks are dropped, and so are tasks that are spawned then.
+//! The shutdown of a runtime during a call or a dial. Its tasks are dropped, and so are tasks that are
+//! spawned then.
 
 use std::{
     future::Future,
@@ -114,7 +115,8 @@ impl Drop for SaysWhenDropped {
     }
 }
 
-/// A connector whose first dial blocks its thread until the runtime shuts down, and then succeeds. Other dials fail.
+/// A connector whose first dial blocks its thread until the runtime shuts down, and then succeeds. Other
+/// dials fail.
 #[derive(Debug)]
 struct OpensAtTheEnd {
     dialing: Sender<()>,

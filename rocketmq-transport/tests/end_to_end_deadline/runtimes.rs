@@ -1,5 +1,5 @@
-//! One transport in several runtimes: tasks that end with a runtime, tasks that are started again in another, and time
-//! limits that hold in each.
+//! One transport in several runtimes: tasks that end with a runtime, tasks that are started again in another,
+//! and time limits that hold in each.
 //!
 //! Each runtime runs only during its `block_on`.
 

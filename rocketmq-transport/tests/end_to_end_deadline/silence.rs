@@ -7,7 +7,8 @@ use rocketmq_transport::{
 
 use crate::support::*;
 
-/// Opens a connection. After five seconds, the deadline of a call expires 100 ms after its request, which is returned.
+/// Opens a connection. After five seconds, the deadline of a call expires 100 ms after its request, which is
+/// returned.
 async fn connected_with_a_missing_response(
     client: &Client,
     network: &mut Network,

@@ -1,4 +1,5 @@
-//! Stalls of our own process: a response that is in the socket counts, although the timer of its deadline is due.
+//! Stalls of our own process: a response that is in the socket counts, although the timer of its deadline is
+//! due.
 
 use std::{
     io,
@@ -143,7 +144,8 @@ fn catching_up_gives_up_if_the_runtime_of_the_connection_does_not_run() {
     });
 }
 
-/// Makes `count` calls with a budget of 3 s. Their responses are in the socket, and the reader has not run since.
+/// Makes `count` calls with a budget of 3 s. Their responses are in the socket, and the reader has not run
+/// since.
 async fn answered_but_unread(
     client: &Client,
     peer: &mut ScriptedPeer<impl AsyncRead + AsyncWrite + Unpin>,
@@ -176,7 +178,8 @@ fn in_memory() -> (Client, ScriptedPeer<DuplexStream>) {
     (Client::real(with_small_reads(near)), ScriptedPeer::at(broker(), far))
 }
 
-/// A transport whose only connection is `io`. Its reader needs several turns of the runtime for a burst of responses.
+/// A transport whose only connection is `io`. Its reader needs several turns of the runtime for a burst of
+/// responses.
 fn with_small_reads(io: impl AsyncRead + AsyncWrite + Send + 'static) -> Transport {
     let (read, write) = tokio::io::split(io);
     let stream = Stream::new(tokio::io::join(SmallReads(read), write), WriteReport::Exact);

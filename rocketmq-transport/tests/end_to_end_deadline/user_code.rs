@@ -1,4 +1,5 @@
-//! User code that runs during a request: signers and headers that take long, write more than they declared, or panic.
+//! User code that runs during a request: signers and headers that take long, write more than they declared,
+//! or panic.
 
 use std::{
     error::Error,

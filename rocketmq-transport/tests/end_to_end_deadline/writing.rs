@@ -1,5 +1,5 @@
-//! Requests that are being written. The frame is finished as long as the connection is open, and the certainty follows
-//! the sent bytes.
+//! Requests that are being written. The frame is finished as long as the connection is open, and the
+//! certainty follows the sent bytes.
 
 use std::io;
 
@@ -90,7 +90,8 @@ async fn bytes_offered_to_a_stream_without_an_exact_write_count_may_be_sent() {
     settle().await;
     peer.shut_write().await;
     let ends = ends(calls).await;
-    // One write offers 16 KiB, which is the first frame and a part of the second one. The pipe accepts nothing.
+    // One write offers 16 KiB, which is the first frame and a part of the second one. The pipe accepts
+    // nothing.
     assert_eq!(ends[0], (Stage::Writing, Certainty::Unknown));
     assert_eq!(ends[1], (Stage::Writing, Certainty::Unknown));
     assert_eq!(ends[2], (Stage::BeforeWrite, Certainty::NotSent));

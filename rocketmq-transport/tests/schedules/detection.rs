@@ -1,4 +1,5 @@
-//! Tests the invariant checker: a valid outcome is changed so that it violates each invariant, and the violation must be found.
+//! Tests the invariant checker: a valid outcome is changed so that it violates each invariant, and the
+//! violation must be found.
 
 use std::time::Duration;
 
@@ -66,8 +67,8 @@ fn delay(outcome: &mut Outcome, ms: u64) {
     outcome.requests[0].as_mut().expect("a finished request").ended += Duration::from_millis(ms);
 }
 
-/// A request with a response, one without, one whose connection is lost, one that does not start, and one to a peer that
-/// responds at once.
+/// A request with a response, one without, one whose connection is lost, one that does not start, and one to
+/// a peer that responds at once.
 fn schedule() -> Schedule {
     let plain = RequestPlan {
         peer: 0,

@@ -55,8 +55,8 @@ pub(crate) struct ConnectionLog {
     pub(crate) sent: Vec<u8>,
     /// The number of sent bytes after each write.
     pub(crate) sent_at: Vec<(usize, Instant)>,
-    /// The number of sent and offered bytes after each write. A stream whose write count is not exact may have sent what
-    /// it was offered.
+    /// The number of sent and offered bytes after each write. A stream whose write count is not exact may
+    /// have sent what it was offered.
     pub(crate) offered_at: Vec<(usize, Instant)>,
     /// The numbers of the requests that the peer has decoded.
     pub(crate) decoded: Vec<usize>,

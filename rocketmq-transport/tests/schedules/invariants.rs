@@ -91,7 +91,8 @@ impl Checker<'_> {
         }
     }
 
-    /// No spurious failure: a call whose response was on its way before its end completes, whatever other requests do.
+    /// No spurious failure: a call whose response was on its way before its end completes, whatever other
+    /// requests do.
     fn check_response_in_time_completes(&mut self, number: usize, request: &FinishedRequest) {
         if let Some(at) = self.response_at(number)
             && !matches!(request.result, RequestResult::Completed(_))
@@ -106,7 +107,8 @@ impl Checker<'_> {
         }
     }
 
-    /// No spurious failure: a request fails only because of its own deadline, caller, signer or peer, or the owner of the transport.
+    /// No spurious failure: a request fails only because of its own deadline, caller, signer or peer, or the
+    /// owner of the transport.
     fn check_failure_has_its_own_cause(&mut self, number: usize, request: &FinishedRequest) {
         let RequestResult::Failed(error) = &request.result else { return };
         let (plan, by) = (self.schedule.requests[number], request.ended);
@@ -149,8 +151,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Connection survival: a dropped request does not end its connection: if the peer is healthy, the connection stays open until the
-    /// transport is closed.
+    /// Connection survival: a dropped request does not end its connection: if the peer is healthy, the
+    /// connection stays open until the transport is closed.
     fn check_shared_connections_stay_open(&mut self) {
         let until = self.outcome.close.map_or(self.outcome.shutdown_at, |(began, ..)| began);
         for (place, connection) in self.outcome.connections.iter().enumerate() {
@@ -197,7 +199,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Peer isolation: a request to a healthy peer takes as long as its signature and its response, whatever other peers do.
+    /// Peer isolation: a request to a healthy peer takes as long as its signature and its response, whatever
+    /// other peers do.
     fn check_healthy_peer_is_not_slowed(&mut self, number: usize, request: &FinishedRequest) {
         let plan = self.schedule.requests[number];
         let RequestResult::Completed(_) = &request.result else { return };
@@ -215,7 +218,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Deadline: a request ends at its deadline, when its caller drops it, or at `start_by` if it has not started.
+    /// Deadline: a request ends at its deadline, when its caller drops it, or at `start_by` if it has not
+    /// started.
     fn check_ends_in_time(&mut self, number: usize, request: &FinishedRequest) {
         let plan = self.schedule.requests[number];
         let started = match &request.result {

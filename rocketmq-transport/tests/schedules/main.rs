@@ -1,5 +1,5 @@
-//! Thousands of random schedules in paused time. Whatever peers, connections, dials, signers, callers and owners do, the
-//! invariants hold for every request.
+//! Thousands of random schedules in paused time. Whatever peers, connections, dials, signers, callers and
+//! owners do, the invariants hold for every request.
 //!
 //! Each schedule comes from a seed, which a failure prints. A long run:
 //!

@@ -1,4 +1,5 @@
-//! Runs the same schedule with and without a fault in one request. The other requests must have the same outcomes.
+//! Runs the same schedule with and without a fault in one request. The other requests must have the same
+//! outcomes.
 
 use crate::{
     plan::{RequestPlan, ResponsePlan, Schedule, SigningPlan},

@@ -58,8 +58,8 @@ struct PeerConnection {
     buffer: BytesMut,
     read: usize,
     paused_until: Instant,
-    /// The frames to send, in the order of their times and then of their planning. Responses have the number of their
-    /// request.
+    /// The frames to send, in the order of their times and then of their planning. Responses have the number
+    /// of their request.
     responses: BTreeMap<(Instant, u64), (Option<usize>, Vec<u8>)>,
     planned: u64,
 }

@@ -1,4 +1,5 @@
-//! A schedule: the actions of the callers, the peers, the signer and the owner of a transport. Times are in milliseconds.
+//! A schedule: the actions of the callers, the peers, the signer and the owner of a transport. Times are in
+//! milliseconds.
 
 use std::{io, time::Duration};
 
@@ -168,7 +169,8 @@ impl Schedule {
         Self { peers, requests, settings, shutdown }
     }
 
-    /// Healthy peers, large budgets, and requests that do not depend on each other. The first one can end in any way.
+    /// Healthy peers, large budgets, and requests that do not depend on each other. The first one can end in
+    /// any way.
     pub(crate) fn isolated(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let peers: Vec<_> = (0..rng.u64(1..3)).map(|_| PeerPlan::healthy()).collect();
@@ -184,8 +186,8 @@ impl Schedule {
         Self { peers, requests, settings, shutdown: Shutdown::Closed }
     }
 
-    /// Healthy peers and many requests that are abandoned. The others wait long, and must get their responses although
-    /// connections are retired.
+    /// Healthy peers and many requests that are abandoned. The others wait long, and must get their responses
+    /// although connections are retired.
     pub(crate) fn with_abandoned_requests(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let requests = (0..rng.u64(20..80))

@@ -31,8 +31,8 @@ pub(crate) struct Outcome {
     /// When the close began, its limit, and when it returned.
     pub(crate) close: Option<(Instant, Duration, Instant)>,
     pub(crate) snapshots: Vec<UsageSnapshot>,
-    /// When the owner of the transport begins to end it. Everything that ends by itself has ended by then, unless the
-    /// schedule says otherwise.
+    /// When the owner of the transport begins to end it. Everything that ends by itself has ended by then,
+    /// unless the schedule says otherwise.
     pub(crate) shutdown_at: Instant,
 }
 

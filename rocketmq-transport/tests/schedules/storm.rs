@@ -1,4 +1,5 @@
-//! 64 connections with a thousand callers each, through proxies that delay, stall, cut and forget connections, in paused time.
+//! 64 connections with a thousand callers each, through proxies that delay, stall, cut and forget
+//! connections, in paused time.
 
 use std::{
     collections::HashSet,

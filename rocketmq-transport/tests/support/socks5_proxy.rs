@@ -7,8 +7,8 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Reads the requests of a client, and responds with `reply`; 0 is success. Returns the address that the client wants to be connected to.
-/// With `credentials`, the client has to know them.
+/// Reads the requests of a client, and responds with `reply`; 0 is success. Returns the address that the
+/// client wants to be connected to. With `credentials`, the client has to know them.
 pub(crate) async fn serve<IO>(io: &mut IO, credentials: Option<(&str, &str)>, reply: u8) -> io::Result<String>
 where
     IO: AsyncRead + AsyncWrite + Unpin,

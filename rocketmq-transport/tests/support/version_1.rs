@@ -1,7 +1,7 @@
 //! A certificate of X.509 version 1 with an RSA key, as the TLS guide of Apache RocketMQ makes them.
 //!
-//! rcgen writes only version 3, so the files in `version_1/` come from OpenSSL 3.0. From 3.2 on, the second command needs `-x509v1`.
-//! Their keys protect nothing.
+//! rcgen writes only version 3, so the files in `version_1/` come from OpenSSL 3.0. From 3.2 on, the second
+//! command needs `-x509v1`. Their keys protect nothing.
 //!
 //! ```text
 //! openssl req -x509 -days 36500 -newkey rsa:2048 -nodes -subj /CN=issuer -keyout issuer.key -out issuer.pem
@@ -13,7 +13,8 @@ use std::fs;
 
 use rocketmq_transport::test_support::{Authority, Issued};
 
-/// Writes the certificate, its key and `issuer.key` to the folder of `authority`, and adds its issuer to the root certificates there.
+/// Writes the certificate, its key and `issuer.key` to the folder of `authority`, and adds its issuer to the
+/// root certificates there.
 pub(crate) fn issue(authority: &Authority) -> Issued {
     let write = |name, text| {
         let path = authority.file(name);

@@ -103,7 +103,8 @@ fn number<'a>(report: &'a Value, member: &GroupConsumer) -> &'a str {
     number.unwrap_or_else(|| panic!("{report}"))
 }
 
-/// For the clusters of `access`: two brokers that create no groups. `alice` may use the topic `open` and the group `fenced`.
+/// For the clusters of `access`: two brokers that create no groups. `alice` may use the topic `open` and the
+/// group `fenced`.
 pub(crate) async fn assert_access_findings(
     cluster: &Cluster,
     root: &str,

@@ -47,7 +47,8 @@ async fn a_topic_that_cannot_be_created_has_the_reason() {
     }
 }
 
-/// Waits for the route with the permission `perm`. It has to say whether the topic is readable and writable, and its number of queues.
+/// Waits for the route with the permission `perm`. It has to say whether the topic is readable and writable,
+/// and its number of queues.
 async fn assert_route(cluster: &Cluster, admin: &Admin, perm: u8, expected: (bool, bool, u32)) {
     cluster.wait_for_route("administered", |it| it.perm == perm).expect("the broker registers the topic");
     let route = admin.route("administered").await.expect("a running name server");

@@ -1,4 +1,5 @@
-//! Our requests have the fields and values that Apache's client sends in the same situation, or `docs/maintainers/protocol.md` says why not.
+//! Our requests have the fields and values that Apache's client sends in the same situation, or
+//! `docs/maintainers/protocol.md` says why not.
 
 mod fields;
 mod recorder;
@@ -95,7 +96,8 @@ fn unexplained(document: &str, situation: Situation, ours: &Recorder, java: &Rec
     faults
 }
 
-/// Whether a row of the table is about this field, and agrees with our values: `absent`, one value as code, or a description.
+/// Whether a row of the table is about this field, and agrees with our values: `absent`, one value as code,
+/// or a description.
 fn explains(row: &str, code: i32, field: &str, values: &BTreeSet<String>) -> bool {
     let cells: Vec<_> = row.split('|').map(str::trim).collect();
     let ["", codes, fields, ours, _java, _reason, ""] = cells[..] else { return false };

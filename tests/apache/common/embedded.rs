@@ -19,11 +19,13 @@ async fn java_clients_of_version_four_work_with_the_embedded_broker() {
     assert_served("4.9.7").await;
 }
 
-/// Runs the checks of `tests/java/Clients.java`, and then reads from the embedded broker what the Java client has sent.
+/// Runs the checks of `tests/java/Clients.java`, and then reads from the embedded broker what the Java client
+/// has sent.
 async fn assert_served(version: &'static str) {
     let topics = ["sent", "pulled", "polled", "shared", "ordered"];
     let builder = topics.iter().fold(EmbeddedBroker::builder(), |builder, topic| builder.topic(*topic, 1));
-    // As on a busy machine, a heartbeat is still in flight when the push consumer has locked its queue and has to send the next one.
+    // As on a busy machine, a heartbeat is still in flight when the push consumer has locked its queue and
+    // has to send the next one.
     let builder = builder
         .fault(FaultSite::EveryBroker, delay(HEART_BEAT, 700))
         .fault(FaultSite::EveryBroker, delay(LOCK_BATCH_MQ, 300));

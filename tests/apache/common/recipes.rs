@@ -1,4 +1,5 @@
-//! The recipes of the guide, each with a failure and a check of its data. `tests/recipes` has their code, as the guide prints it.
+//! The recipes of the guide, each with a failure and a check of its data. `tests/recipes` has their code, as
+//! the guide prints it.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::setup::{BUDGET, RESTART, cluster_for_consumers, started};
 
-/// A client and a producer, with a new `topic`. The namespace keeps the names of a recipe apart from those of other tests.
+/// A client and a producer, with a new `topic`. The namespace keeps the names of a recipe apart from those of
+/// other tests.
 async fn set_up(namespace: &str, topic: &str) -> (Client, Producer) {
     let cluster = cluster_for_consumers();
     cluster.create_topic(&format!("{namespace}%{topic}"), 1).expect("a running broker");

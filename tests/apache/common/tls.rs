@@ -33,7 +33,8 @@ async fn version_four_serves_clients_over_tls_and_each_wrong_setting_has_its_own
     TlsCluster::start("4.9.7").check().await;
 }
 
-/// A name server that accepts TLS, a broker that requires it, one that also requires client certificates, and one that does not accept TLS.
+/// A name server that accepts TLS, a broker that requires it, one that also requires client certificates, and
+/// one that does not accept TLS.
 struct TlsCluster {
     cluster: Cluster,
     authority: Authority,

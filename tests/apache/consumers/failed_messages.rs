@@ -1,4 +1,5 @@
-//! A failed message is redelivered or dead-lettered, even where a broker would lose or refuse a send-back request.
+//! A failed message is redelivered or dead-lettered, even where a broker would lose or refuse a send-back
+//! request.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -189,7 +190,8 @@ async fn a_message_of_a_broker_that_is_not_writable_is_retried_and_given_up_at_a
     create_topics(&cluster, name);
     let client = client(&cluster);
     let sent = send(&client, orders(name, 4)).await;
-    // A read-only broker still stores what it is sent. As with producers, only the route keeps copies away from it.
+    // A read-only broker still stores what it is sent. As with producers, only the route keeps copies away
+    // from it.
     cluster.request(0, UPDATE_BROKER_CONFIG, &[], "brokerPermission=4").unwrap();
     let is_closed = async || {
         let route = run(&cluster, "route -t %RETRY%read-only").await.parse::<Value>().ok()?;
@@ -227,7 +229,8 @@ async fn failed_messages_of_a_static_topic_come_again_after_their_queue_has_move
     let member = started(member(&client(&cluster), name)).await;
     fail_once(&member, sent).await;
 
-    // The second broker may hold anything at those log positions. The store host shows that it is never asked to copy.
+    // The second broker may hold anything at those log positions. The store host shows that it is never asked
+    // to copy.
     send(&client(&cluster), orders(name, 1)).await;
     let first = next(&member).await;
     let producer = first.born_host();
@@ -240,7 +243,8 @@ async fn failed_messages_of_a_static_topic_come_again_after_their_queue_has_move
 async fn failed_messages_of_a_compacted_topic_come_again_and_no_others_in_their_place() {
     let (cluster, name) = (cluster_for_consumers(), "compacted");
     let client = client(cluster);
-    // The first message of the compacted topic has position 0. In the broker's log, a message of another topic is there.
+    // The first message of the compacted topic has position 0. In the broker's log, a message of another
+    // topic is there.
     cluster.create_topic("before-compacted", 1).unwrap();
     send(&client, [Message::new("before-compacted", "other")]).await;
     cluster.create_compacted_topic(name, 1).unwrap();
@@ -448,7 +452,8 @@ async fn run(cluster: &Cluster, line: &str) -> String {
     String::from_utf8(ended.stdout).expect("UTF-8")
 }
 
-/// Moves the only queue of a static topic from the first broker, which keeps its `stored` messages, to the second.
+/// Moves the only queue of a static topic from the first broker, which keeps its `stored` messages, to the
+/// second.
 fn move_static_queue(cluster: &Cluster, topic: &str, stored: usize) {
     let item = |generation: u8, broker: &str, first: usize, end: Value| {
         json!({
@@ -476,7 +481,8 @@ fn move_static_queue(cluster: &Cluster, topic: &str, stored: usize) {
     }
 }
 
-/// Creates `topic` with one record, as Java's producer stores a batch. Each of `names` is the id and the body of a message.
+/// Creates `topic` with one record, as Java's producer stores a batch. Each of `names` is the id and the body
+/// of a message.
 fn store_batch(cluster: &Cluster, topic: &str, names: &[&str]) {
     cluster.create_topic_of_batches(topic, 1).expect("a running broker");
     let mut batch = Vec::new();

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// All groups read one topic, whose two queues each get ten messages a second. They run on one thread, so that the log contains only their lines.
+/// All groups read one topic, whose two queues each get ten messages a second. They run on one thread, so
+/// that the log contains only their lines.
 #[tokio::test]
 async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java() {
     let cluster = cluster_for_consumers();
@@ -180,7 +181,8 @@ async fn check_mqadmin(cluster: &Cluster, member: &GroupConsumer) {
     }
 }
 
-/// The message at offset 8 of queue 0 hangs, in an unordered and in an ordered group. The operator pastes the commands of the remedies.
+/// The message at offset 8 of queue 0 hangs, in an unordered and in an ordered group. The operator pastes the
+/// commands of the remedies.
 async fn check_hung_message(cluster: &Cluster) {
     for (group, is_ordered) in [("lag-hung", false), ("lag-blocked", true)] {
         let connection = format!("-g {group} -n {} --timeout 20s", cluster.namesrv());

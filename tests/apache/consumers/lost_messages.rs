@@ -41,7 +41,8 @@ fn counting_pulls(
     (client, count)
 }
 
-/// Version 4's timestamp search returns the nearest message, so it cannot distinguish a queue's first message from a recreated queue.
+/// Version 4's timestamp search returns the nearest message, so it cannot distinguish a queue's first message
+/// from a recreated queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_messages_of_a_quiet_topic_are_not_read_again() {
     let clusters = [(cluster_for_consumers(), "quiet-5"), (cluster_of_version_four(), "quiet-4")];
@@ -73,7 +74,8 @@ async fn a_start_just_past_the_end_of_a_new_topic_gets_all_its_messages() {
     }
 }
 
-/// Such messages keep the store host of their first record. A consumer that starts past the end recognises them by these properties.
+/// Such messages keep the store host of their first record. A consumer that starts past the end recognises
+/// them by these properties.
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_messages_and_transactions_show_that_they_were_stored_twice() {
     for (cluster, has_timers) in [(cluster_for_consumers(), true), (cluster_of_version_four(), false)] {
@@ -112,7 +114,8 @@ mod slow {
         topologies::failover::wait_for_replica,
     };
 
-    /// The replica has run since before the first message, so only the store host of the records shows the election.
+    /// The replica has run since before the first message, so only the store host of the records shows the
+    /// election.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_start_after_an_election_gets_the_messages_of_the_new_master_and_no_older_ones() {
         let brokers = vec![serving_consumers("broker-a").with("allAckInSyncStateSet", "true"); 2];

@@ -21,7 +21,8 @@ use crate::{
     support::setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four},
 };
 
-/// Creates `topic` with one queue, and stores `count` messages. The key of each is the last digit of its offset.
+/// Creates `topic` with one queue, and stores `count` messages. The key of each is the last digit of its
+/// offset.
 async fn filled(cluster: &Cluster, topic: &str, count: i64) -> Client {
     cluster.create_topic(topic, 1).expect("a running broker");
     let client = client(cluster);

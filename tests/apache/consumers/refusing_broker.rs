@@ -100,7 +100,8 @@ async fn a_topic_that_grows_to_a_broker_without_the_group_ends_no_running_consum
     .await;
 }
 
-/// Checks that `consumer` reports the refusal of `broker-b`, and then still reads `broker-a`. Returns the ids that wait at `broker-b`.
+/// Checks that `consumer` reports the refusal of `broker-b`, and then still reads `broker-a`. Returns the ids
+/// that wait at `broker-b`.
 async fn assert_served_by_first_broker(
     case: &Case,
     consumer: &AnyConsumer,

@@ -1,4 +1,5 @@
-//! An offset reset is applied in every state of a queue and its owner, and `rmq group reset` reports whether it was.
+//! An offset reset is applied in every state of a queue and its owner, and `rmq group reset` reports whether
+//! it was.
 //!
 //! Each test has a topic with one queue, and a group of the same name.
 
@@ -44,7 +45,8 @@ async fn an_ordered_member_that_is_stuck_follows_at_version_four() {
     assert_stuck_member_follows(cluster_of_version_four()).await;
 }
 
-/// The first message always fails, and the backlog is larger than the buffer. So the member has no reason to pull.
+/// The first message always fails, and the backlog is larger than the buffer. So the member has no reason to
+/// pull.
 async fn assert_stuck_member_follows(cluster: &'static Cluster) {
     let topic = Topic::with(cluster, "reset-stuck", BACKLOG).await;
     let member = topic.member().ordered().retry_delay(SETTLING / 2).build().expect("the settings are valid");
@@ -154,7 +156,8 @@ async fn a_pull_consumer_follows_a_reset_that_the_held_pull_of_its_predecessor_u
     new.shutdown(BUDGET).await;
 }
 
-/// The broker reports the reset to only one of the pulls in flight. The other responses come from the old position.
+/// The broker reports the reset to only one of the pulls in flight. The other responses come from the old
+/// position.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_several_pulls_in_flight_delivers_everything_from_a_reset_on() {
     let (stored, target) = (4 * BACKLOG, 1_001);
@@ -410,8 +413,10 @@ impl Topic {
 
 /// More than a consumer buffers by default.
 const BACKLOG: i64 = 3_000;
-/// Time for the pulls to complete or to be held by the broker, which no event signals. Too short a time only makes a test easier to pass.
+/// Time for the pulls to complete or to be held by the broker, which no event signals. Too short a time only
+/// makes a test easier to pass.
 const SETTLING: Duration = Duration::from_secs(1);
-/// A broker checks for expired pulls every 5 s, so the previous owner's pull expires long before the new owner's.
+/// A broker checks for expired pulls every 5 s, so the previous owner's pull expires long before the new
+/// owner's.
 const OLD_POLL: Duration = Duration::from_secs(6);
 const NEW_POLL: Duration = Duration::from_secs(20);

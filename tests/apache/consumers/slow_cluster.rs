@@ -1,4 +1,5 @@
-//! Compares our consumers with Java's, at slow servers and over a saturated link. `--nocapture` prints the figures.
+//! Compares our consumers with Java's, at slow servers and over a saturated link. `--nocapture` prints the
+//! figures.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +41,8 @@ struct Path {
 
 #[derive(Debug)]
 struct Link {
-    /// Each server and its relay. Both addresses have the same length as text, so rewriting a route does not change its length.
+    /// Each server and its relay. Both addresses have the same length as text, so rewriting a route does not
+    /// change its length.
     addresses: Vec<(SocketAddr, SocketAddr)>,
     bytes_per_second: Option<u32>,
     traffic: Mutex<Traffic>,

@@ -1,4 +1,5 @@
-//! Where consumers begin in a queue: a group gets every message from its first start on, and with `Latest` no older ones.
+//! Where consumers begin in a queue: a group gets every message from its first start on, and with `Latest` no
+//! older ones.
 
 use std::sync::{Arc, OnceLock};
 
@@ -30,11 +31,13 @@ async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_fi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_is_received() {
     let cluster = cluster_for_consumers();
-    // These consumers start at offset 0 while a queue's first message is in memory, as it is after a send to an empty queue. A pull consumer always starts at the end.
+    // These consumers start at offset 0 while a queue's first message is in memory, as it is after a send to
+    // an empty queue. A pull consumer always starts at the end.
     for_all(cases(cluster, "raced", 1, &[Kind::Group, Kind::Pop]), async |case| {
         let shared = Arc::new((case, OnceLock::new(), OnceCell::new()));
         let of_hook = Arc::clone(&shared);
-        // The consumer requests the committed offset and the end offset, in either order. The message arrives between the two requests.
+        // The consumer requests the committed offset and the end offset, in either order. The message arrives
+        // between the two requests.
         let client = relayed_client(cluster, move |mut header| {
             let shared = Arc::clone(&of_hook);
             async move {
@@ -48,7 +51,8 @@ async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_i
                     sent.get_or_init(|| case.send(1)).await;
                 }
                 if code == SEARCH_OFFSET_BY_TIMESTAMP {
-                    // Simulates a client whose clock is ahead, so that a search for the start time cannot compensate for the race.
+                    // Simulates a client whose clock is ahead, so that a search for the start time cannot
+                    // compensate for the race.
                     header["extFields"]["timestamp"] = "4000000000000".into();
                 }
                 header
@@ -110,9 +114,11 @@ async fn an_offset_past_the_end_skips_nothing_that_the_broker_has_stored_since_i
     .await;
 }
 
-/// A client to which brokers respond as if all queues were old: they never return 0 for a group without an offset.
+/// A client to which brokers respond as if all queues were old: they never return 0 for a group without an
+/// offset.
 ///
-/// Version 5 does that by itself only if the first message has expired or has left the page cache, which no setting brings about at once.
+/// Version 5 does that by itself only if the first message has expired or has left the page cache, which no
+/// setting brings about at once.
 fn client_with_old_queues(cluster: &Cluster) -> Client {
     relayed_client(cluster, async |mut header: Value| {
         if header["code"] == QUERY_CONSUMER_OFFSET {
@@ -261,12 +267,14 @@ mod slow {
         .await;
     }
 
-    /// Each group has consumed all 40 messages of its queue, which only the stopped master knows. The replica has the messages.
+    /// Each group has consumed all 40 messages of its queue, which only the stopped master knows. The replica
+    /// has the messages.
     async fn consumed_at_stopped_master(kinds: &[Kind], at_replica: Option<i64>) -> (Cluster, Vec<Case>) {
         let mut cluster = master_and_replica();
         let cases = cases(&cluster, "masterless", 1, kinds);
         for_all(&cases, async |case| case.send(40).await).await;
-        // A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does not copy them.
+        // A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does
+        // not copy them.
         let other =
             pull_from_start(&client(&cluster), "other", &cases[0].name).build().expect("valid settings");
         next(&other).await.ack();
@@ -316,7 +324,8 @@ mod slow {
         let master = cluster.wait_until_in_sync("broker-a").unwrap_or_else(|error| panic!("{error}"));
         let cases = cases(&cluster, "elected", 2, Kind::ALL);
         let backlogs = for_all(&cases, async |case| {
-            // The replica takes an offset only if it has the group and the topic. Its first copy from the master may have dropped that.
+            // The replica takes an offset only if it has the group and the topic. Its first copy from the
+            // master may have dropped that.
             cluster.create_topic(&case.name, 2).expect("running brokers");
             cluster.create_group(&case.name).expect("running brokers");
             consume_and_stop(case, &case.client()).await;

@@ -1,4 +1,5 @@
-//! Consumer status while an operator disables reading, during startup, and for requests that the proxy does not serve.
+//! Consumer status while an operator disables reading, during startup, and for requests that the proxy does
+//! not serve.
 
 use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
@@ -79,7 +80,8 @@ impl Readers {
     }
 }
 
-/// Closes the topic `closed`, which has one queue at each of two brokers, at the first one. Then disables the groups there.
+/// Closes the topic `closed`, which has one queue at each of two brokers, at the first one. Then disables the
+/// groups there.
 async fn assert_outlived(client: Client, real: Option<&Cluster>) {
     let admin = client.admin().timeout(BUDGET);
     let first = admin.route("closed").await.expect("it exists").remove(0);

@@ -32,7 +32,8 @@ fn our_members_hand_over_their_queues_without_duplicates() {
     });
 }
 
-/// Replaces `count` Java members one by one with ours, and then back again. The old members keep the retry queue until they exit.
+/// Replaces `count` Java members one by one with ours, and then back again. The old members keep the retry
+/// queue until they exit.
 pub(crate) fn replace_java_and_back(mut run: GroupRun, cluster: &Cluster, count: usize) -> Counts {
     let mut members: VecDeque<_> = (0..count).map(|_| run.join(cluster, Program::JavaWithFirstId)).collect();
     run.settle();

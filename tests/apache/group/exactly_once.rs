@@ -48,7 +48,8 @@ async fn no_row_is_missing_or_twice_after_a_scale_out_a_kill_and_a_freeze() {
     // This process has written rows beyond its committed offsets.
     killed.kill().unwrap();
 
-    // The other process is frozen while a batch waits for the database, and tries to write that batch after the survivor has written it.
+    // The other process is frozen while a batch waits for the database, and tries to write that batch after
+    // the survivor has written it.
     database.execute_batch("BEGIN IMMEDIATE").unwrap();
     sent.extend(send(300).await);
     sleep(Duration::from_secs(3)).await;

@@ -17,8 +17,8 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     cluster.create_topic("replaced", 4).expect("a running broker");
     let client = client(cluster);
 
-    // A broker can lose some of a group's first commits if it handles them at the same time. Java's shutdown sends its commits together and
-    // only once, so they must not be the first.
+    // A broker can lose some of a group's first commits if it handles them at the same time. Java's shutdown
+    // sends its commits together and only once, so they must not be the first.
     cluster.create_group("replaced").expect("a running broker");
     let offsets = client.offsets().timeout(BUDGET);
     let starts =

@@ -122,7 +122,8 @@ fn kill_and_freeze(server: Server<'_>, mode: Mode) {
     run.finish(server.cluster);
 }
 
-/// Starts an unordered group and a key-ordered group at each server, each with two members and a stable assignment.
+/// Starts an unordered group and a key-ordered group at each server, each with two members and a stable
+/// assignment.
 fn start_groups(servers: &[Server<'_>], name: &str) -> Vec<GroupRun> {
     let start = |server: Server<'_>, mode| {
         let mut run = GroupRun::start(server, name, mode, Load { pause: STEADY.pause, ..LIGHT });
@@ -136,7 +137,8 @@ fn start_groups(servers: &[Server<'_>], name: &str) -> Vec<GroupRun> {
     let both = |&server| [Mode::Concurrent, Mode::ByKey].map(|mode| start(server, mode));
     let mut runs: Vec<_> = servers.iter().flat_map(both).collect();
     side_by_side(&mut runs, GroupRun::settle);
-    // Members commit every 5 s, and brokers save offsets as often. The fault should find some saved and some not.
+    // Members commit every 5 s, and brokers save offsets as often. The fault should find some saved and some
+    // not.
     thread::sleep(Duration::from_secs(12));
     runs
 }

@@ -182,7 +182,8 @@ pub(crate) async fn assert_drained(client: &Client, consumer: &PopConsumer, grou
     assert_none_on_its_way(consumer).await;
 }
 
-/// Checks that no message is on its way to `consumer`. Call it after an event that shows that the broker would have sent it.
+/// Checks that no message is on its way to `consumer`. Call it after an event that shows that the broker
+/// would have sent it.
 pub(crate) async fn assert_none_on_its_way(consumer: &PopConsumer) {
     let another = timeout(Duration::from_secs(3), consumer.receive()).await;
     assert!(another.is_err(), "{another:?}");
@@ -210,7 +211,8 @@ pub(crate) fn send_with_java(cluster: &Cluster, topic: &str) -> Vec<String> {
     printed.unwrap_or_else(|error| panic!("{error}")).lines().map(str::to_owned).collect()
 }
 
-/// Receives and acks the messages with the ids `sent`, and compares each with what Apache's consumer receives.
+/// Receives and acks the messages with the ids `sent`, and compares each with what Apache's consumer
+/// receives.
 async fn assert_received(cluster: &Cluster, client: &Client, topic: &str, sent: BTreeSet<String>) {
     let consumer = from_start(client, "readers", topic).build().expect("the settings are valid");
     let mut received = HashMap::new();

@@ -1,4 +1,5 @@
-//! A consumer whose application holds its messages and stops receiving must not block the client's other consumers.
+//! A consumer whose application holds its messages and stops receiving must not block the client's other
+//! consumers.
 
 use std::sync::Arc;
 

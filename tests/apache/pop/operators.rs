@@ -1,4 +1,5 @@
-//! Operator changes to a topic or group while a consumer is running or stopped, and a consumer that is slower than its invisible time.
+//! Operator changes to a topic or group while a consumer is running or stopped, and a consumer that is slower
+//! than its invisible time.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,5 @@
-//! Consumers in separate processes, while one of two brokers and one consumer are killed, and another consumer is suspended.
+//! Consumers in separate processes, while one of two brokers and one consumer are killed, and another
+//! consumer is suspended.
 
 use std::{
     env,
@@ -41,7 +42,8 @@ async fn every_message_is_acked_although_a_broker_and_a_consumer_are_killed_and_
         cluster.restart(Member::Broker(0)).unwrap_or_else(|error| panic!("{error}"));
     });
 
-    // The broker may have executed the killed consumer's last acks, so these messages need not be redelivered.
+    // The broker may have executed the killed consumer's last acks, so these messages need not be
+    // redelivered.
     let before = killed.lines();
     let last_acks = ConsumerLog::read([&*before]).unconfirmed();
     wait_for_acks([&mut suspended, &mut replacement], count - last_acks - last_ack(&before));
@@ -80,7 +82,8 @@ fn wait_for_acks(processes: [&mut Process; 2], count: usize) {
     });
 }
 
-/// Waits until the processes have written nothing for [`QUIET`], and `complete` accepts their output. It blocks.
+/// Waits until the processes have written nothing for [`QUIET`], and `complete` accepts their output. It
+/// blocks.
 fn wait_until_quiet(processes: [&mut Process; 2], complete: impl Fn([&str; 2]) -> Result<(), String>) {
     let (mut last, mut since) = (0, Instant::now());
     wait_for_output(processes, |[one, other]| {
@@ -121,7 +124,8 @@ async fn stored_and_consumed(cluster: &Cluster) -> (usize, usize) {
     (count(latest.sum()), count(committed.sum()))
 }
 
-/// The number of messages that are sent before the kill. `CONSUMED_MESSAGES` sets another one, such as 100000.
+/// The number of messages that are sent before the kill. `CONSUMED_MESSAGES` sets another one, such
+/// as 100000.
 const MESSAGES: usize = 40_000;
 /// The number of messages that are sent after the restart.
 const AFTER: usize = 1_000;

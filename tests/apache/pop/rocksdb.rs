@@ -1,4 +1,5 @@
-//! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its `PopConsumer`.
+//! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its
+//! `PopConsumer`.
 
 use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 

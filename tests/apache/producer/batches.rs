@@ -10,7 +10,8 @@ use crate::{
     support::setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four, producer, started},
 };
 
-/// Sends 100 messages in automatic batches and 100 in an explicit one, red and green in turn. Returns their ids.
+/// Sends 100 messages in automatic batches and 100 in an explicit one, red and green in turn. Returns their
+/// ids.
 async fn send(producer: &Producer, topic: &str) -> Vec<String> {
     let message = |colour| Message::new(topic, "apple").with_tag(colour).with_property("colour", colour);
     let messages = ["red", "green"].repeat(50).into_iter().map(message);

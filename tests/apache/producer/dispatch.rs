@@ -1,4 +1,5 @@
-//! Properties by which a broker decides where and when a message is delivered: priorities, lite topics and light message queues.
+//! Properties by which a broker decides where and when a message is delivered: priorities, lite topics and
+//! light message queues.
 
 use rocketmq_client::{
     BrokerSelection, Delay, Message, MessageQueue, SendOptions, TopicChange, TopicMessageType,
@@ -28,8 +29,8 @@ async fn a_consumer_receives_higher_priorities_first() {
 
     let producer = started(producer(cluster.namesrv())).await;
     let mut pending = Vec::new();
-    // One message for each queue. After a POP the broker locks its queue to commit the offset, and the next POP passes
-    // over a locked queue. So a second message there could be overtaken.
+    // One message for each queue. After a POP the broker locks its queue to commit the offset, and the next
+    // POP passes over a locked queue. So a second message there could be overtaken.
     for priority in [4, 1, 6, 0, 9, 2, 5, 3] {
         let message = Message::new("priorities", "job").with_priority(priority);
         pending.push((priority, producer.submit(message).await.unwrap()));

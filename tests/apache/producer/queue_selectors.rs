@@ -1,4 +1,5 @@
-//! A key has the same queue as with Java's and Go's producers. There are two brokers, which these clients put in different orders.
+//! A key has the same queue as with Java's and Go's producers. There are two brokers, which these clients put
+//! in different orders.
 
 use rocketmq_client::{Message, MessageQueue, Producer};
 use rocketmq_tests::apache::{Dumped, run_java};

@@ -62,7 +62,8 @@ async fn batches_are_split_for_a_broker_with_a_small_limit() {
     }
 }
 
-/// Since 5.1.4 the proxy reports the failure under an opaque of its own, so it cannot be taken for a refusal of this send.
+/// Since 5.1.4 the proxy reports the failure under an opaque of its own, so it cannot be taken for a refusal
+/// of this send.
 #[cfg(feature = "slow")]
 #[tokio::test]
 async fn a_send_that_the_proxy_cannot_forward_times_out_and_the_log_has_the_response() {

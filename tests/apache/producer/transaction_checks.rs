@@ -167,7 +167,8 @@ async fn a_new_instance_decides_the_transactions_at_a_broker_that_is_closed_for_
 async fn a_new_instance_behind_the_proxy_is_asked_before_it_has_sent_anything() {
     let ((cluster, proxy), topic) = (proxied(), "proxied-successor");
     cluster.create_typed_topic(topic, 1, "TRANSACTION").expect("a running broker");
-    // The proxy has seen no transaction of the group, as after a restart of the proxy or of the last producer.
+    // The proxy has seen no transaction of the group, as after a restart of the proxy or of the last
+    // producer.
     let audit = leave_open(cluster.namesrv(), topic, 5).await;
     let _new = committing(proxy, topic).await;
     assert_delivered(cluster, topic, &audit).await;

@@ -131,7 +131,8 @@ pub(crate) async fn wait_for_commit(cluster: &Cluster, topic: &str, offset: i64)
     timeout(PATIENCE, is_committed).await.expect("the commit");
 }
 
-/// Sends `own` messages with our producer and some with Apache's, and compares each with what Apache's consumer receives. Then checks that all are committed.
+/// Sends `own` messages with our producer and some with Apache's, and compares each with what Apache's
+/// consumer receives. Then checks that all are committed.
 async fn assert_pulled(cluster: &Cluster, topic: &str, own: usize) {
     let client = client(cluster);
     let sent = send(&client, (0..own).map(|number| workload::message(topic, number))).await.len()

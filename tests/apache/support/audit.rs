@@ -1,5 +1,5 @@
-//! The check that ends each run at a topology: every message with a receipt was handled by an application, or is a dead letter that an
-//! application has failed. Duplicates are allowed.
+//! The check that ends each run at a topology: every message with a receipt was handled by an application, or
+//! is a dead letter that an application has failed. Duplicates are allowed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,7 +48,8 @@ impl Audit {
         self.record().handled.extend(ids.into_iter().map(Into::into));
     }
 
-    /// Records messages that an application got and failed. Each must be handled later, or become a dead letter.
+    /// Records messages that an application got and failed. Each must be handled later, or become a dead
+    /// letter.
     pub(crate) fn failed(&self, ids: impl IntoIterator<Item: Into<String>>) {
         self.record().failed.extend(ids.into_iter().map(Into::into));
     }
@@ -65,7 +66,8 @@ impl Audit {
         record.handled.difference(&record.sent).count()
     }
 
-    /// Waits for running consumers until all messages are accounted for, and panics with the others after three minutes.
+    /// Waits for running consumers until all messages are accounted for, and panics with the others after
+    /// three minutes.
     pub(crate) async fn assert_complete(&self, cluster: &Cluster) {
         let (group, sent) = (&self.group, self.record().sent.len());
         assert!(sent > 0, "nothing was sent for {group}");

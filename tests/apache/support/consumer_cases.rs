@@ -45,10 +45,12 @@ pub(crate) fn cases(cluster: &Cluster, name: &str, queues: u32, kinds: &[Kind]) 
     kinds.iter().map(create).collect()
 }
 
-/// Runs `step` for all items at the same time. A panic is passed on when all have ended, so that it hides no other.
+/// Runs `step` for all items at the same time. A panic is passed on when all have ended, so that it hides no
+/// other.
 pub(crate) async fn for_all<I, T>(items: impl IntoIterator<Item = I>, step: impl AsyncFn(I) -> T) -> Vec<T> {
     let results = join_all(items.into_iter().map(|item| AssertUnwindSafe(step(item)).catch_unwind())).await;
-    // The output of the other items follows a panic, and CI may show only the end. So the messages are repeated.
+    // The output of the other items follows a panic, and CI may show only the end. So the messages are
+    // repeated.
     let panics = results.iter().filter_map(|result| result.as_ref().err());
     let messages = Vec::from_iter(panics.map(|panic| match panic.downcast_ref::<String>() {
         Some(message) => message.as_str(),
@@ -144,7 +146,8 @@ impl Case {
         ids
     }
 
-    /// Receives until `consumer` has got all of `sent`, and panics if some are missing. Returns how many others have come meanwhile.
+    /// Receives until `consumer` has got all of `sent`, and panics if some are missing. Returns how many
+    /// others have come meanwhile.
     pub(crate) async fn receive_all(&self, consumer: &AnyConsumer, sent: &BTreeSet<String>) -> usize {
         let (name, deadline) = (&self.name, Instant::now() + PATIENCE);
         let (mut missing, mut others) = (sent.clone(), 0);

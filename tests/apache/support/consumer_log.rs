@@ -73,7 +73,8 @@ impl<'a> ConsumerLog<'a> {
         self.0.values().filter(|events| !events.iter().any(confirmed)).count()
     }
 
-    /// Checks that no message was delivered after its ack was confirmed, and that each delivery has the number of the previous one plus one.
+    /// Checks that no message was delivered after its ack was confirmed, and that each delivery has the
+    /// number of the previous one plus one.
     pub(crate) fn check(&self, killed: KilledBroker<'_>) -> ConsumerCounts {
         let mut counts = ConsumerCounts { unconfirmed: self.unconfirmed(), ..ConsumerCounts::default() };
         for (id, events) in &self.0 {

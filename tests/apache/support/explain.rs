@@ -1,4 +1,5 @@
-//! Logs of sends to real brokers, and what `rmq explain` finds in them. The tests that inject faults use them.
+//! Logs of sends to real brokers, and what `rmq explain` finds in them. The tests that inject faults use
+//! them.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -59,7 +60,8 @@ impl LoggedProducer {
 }
 
 impl ProducerLog {
-    /// Checks that the log is explained with one of `causes`, which names `fault`, perhaps among those that look the same.
+    /// Checks that the log is explained with one of `causes`, which names `fault`, perhaps among those that
+    /// look the same.
     pub(crate) fn assert_explained(&self, causes: &[&str], fault: &str) {
         let (groups, _) = explain_json(&self.text);
         println!("{}{groups:?}", self.text);

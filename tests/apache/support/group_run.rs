@@ -1,4 +1,5 @@
-//! A consumer group under traffic, whose members are other processes: `consumer-process`, `GroupMembers.java` and `member.go`.
+//! A consumer group under traffic, whose members are other processes: `consumer-process`, `GroupMembers.java`
+//! and `member.go`.
 //!
 //! [`rocketmq_tests::member`] describes what they do and print.
 
@@ -61,7 +62,8 @@ pub(crate) struct GroupRun {
 }
 
 impl GroupRun {
-    /// Creates the topics. The traffic begins when the first members have divided the queues, so that their start counts no duplicates.
+    /// Creates the topics. The traffic begins when the first members have divided the queues, so that their
+    /// start counts no duplicates.
     pub(crate) fn start(server: Server<'_>, name: &str, mode: Mode, load: Load) -> Self {
         let group = format!("{name}-{mode:?}-{}", server.name);
         Self {

@@ -25,7 +25,8 @@ async fn a_route_that_a_name_server_does_not_update_is_registered_again() {
     for version in ["5.5.0", "4.9.7"] {
         let cluster = start(ClusterSpec { version: version.to_owned(), ..ClusterSpec::default() });
         cluster.create_topic("outdated", 2).expect("a running broker");
-        // The route now differs from the broker's settings under the same data version, as after two changes at once.
+        // The route now differs from the broker's settings under the same data version, as after two changes
+        // at once.
         cluster.wipe_write_permission("broker-a").expect("a running name server");
         cluster.create_topic("outdated", 2).expect("a running broker");
         let route = client(&cluster).admin().timeout(BUDGET).route("outdated").await.expect("it exists");

@@ -11,7 +11,8 @@ use tokio::{
     net::TcpStream,
 };
 
-/// A client that passes the header of each request through `hook`. Later requests of the connection wait for it.
+/// A client that passes the header of each request through `hook`. Later requests of the connection wait for
+/// it.
 pub(crate) fn relayed_client<H, F>(cluster: &Cluster, hook: H) -> Client
 where
     H: Fn(Value) -> F + Send + Sync + 'static,

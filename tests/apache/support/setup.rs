@@ -12,7 +12,8 @@ pub(crate) fn cluster() -> &'static Cluster {
     CLUSTER.get_or_init(|| start(ClusterSpec::default()))
 }
 
-/// The same for consumers. The timer wheel needs so much memory that a broker cannot take the load of the other tests as well.
+/// The same for consumers. The timer wheel needs so much memory that a broker cannot take the load of the
+/// other tests as well.
 pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
@@ -22,16 +23,17 @@ pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     })
 }
 
-/// [`cluster_for_consumers`] and the address of a proxy in front of it, which clients use as their name server. The broker checks
-/// transactions every second. Create a topic before its first use: the proxy remembers that it was missing.
+/// [`cluster_for_consumers`] and the address of a proxy in front of it, which clients use as their name
+/// server. The broker checks transactions every second. Create a topic before its first use: the proxy
+/// remembers that it was missing.
 pub(crate) fn proxied() -> (&'static Cluster, SocketAddr) {
     static PROXY: OnceLock<Proxy> = OnceLock::new();
     let cluster = cluster_for_consumers();
     (cluster, PROXY.get_or_init(|| cluster.start_proxy().unwrap_or_else(|error| panic!("{error}"))).address())
 }
 
-/// The same with version 4. Its name server can miss a topic that the broker creates by itself, such as a retry topic, while another
-/// test creates one. So the broker registers all topics again every few seconds.
+/// The same with version 4. Its name server can miss a topic that the broker creates by itself, such as a
+/// retry topic, while another test creates one. So the broker registers all topics again every few seconds.
 pub(crate) fn cluster_of_version_four() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
@@ -47,8 +49,8 @@ pub(crate) fn cluster_of_version_four() -> &'static Cluster {
     })
 }
 
-/// Two name servers and two brokers, for tests that stop some of them. The tests use the cluster one after the other, and
-/// leave it running.
+/// Two name servers and two brokers, for tests that stop some of them. The tests use the cluster one after
+/// the other, and leave it running.
 pub(crate) fn pair() -> &'static Mutex<Cluster> {
     static PAIR: OnceLock<Mutex<Cluster>> = OnceLock::new();
     // A killed broker forgets what its consumers have done since it last saved their offsets.

@@ -100,8 +100,9 @@ pub(crate) struct ComparedSends {
     pub(crate) repeated: usize,
 }
 
-/// Compares the results of all sends with the store. It panics if an acknowledged message is not stored as reported, if
-/// a message that was not sent is stored, or if a message has more copies than its attempts can have stored.
+/// Compares the results of all sends with the store. It panics if an acknowledged message is not stored as
+/// reported, if a message that was not sent is stored, or if a message has more copies than its attempts can
+/// have stored.
 pub(crate) fn compare_with_store(outcomes: &HashMap<i32, SendResult>, store: &[Dumped]) -> ComparedSends {
     let mut records: HashMap<i32, Vec<&Dumped>> = HashMap::new();
     let mut owners = HashMap::new();
@@ -169,7 +170,8 @@ fn assert_stored(receipt: &SendReceipt, records: &[&Dumped]) {
     assert!(records.iter().all(|record| record.msg_id == receipt.message_id()), "{receipt:?}: {records:?}");
 }
 
-/// The body length of a message. One in five is long, so that a killed broker has some written, some read and some stored.
+/// The body length of a message. One in five is long, so that a killed broker has some written, some read and
+/// some stored.
 fn size(number: i32) -> usize {
     let number = usize::try_from(number).expect("they are counted from 0");
     1 + number * 7919 % if number.is_multiple_of(5) { 30_000 } else { 1_000 }

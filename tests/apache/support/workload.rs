@@ -24,8 +24,8 @@ pub(crate) fn message(topic: &str, number: usize) -> Message {
     message
 }
 
-/// The body length: half of the bodies have up to 256 bytes, a few up to 384 KiB, and one in a thousand exactly 4 MiB.
-/// The average is about 10 KB.
+/// The body length: half of the bodies have up to 256 bytes, a few up to 384 KiB, and one in a thousand
+/// exactly 4 MiB. The average is about 10 KB.
 fn size(number: usize) -> usize {
     let mut random = Rng::with_seed(number as u64);
     let limit = match (number % 1000, random.usize(..100)) {
@@ -47,7 +47,8 @@ fn body(number: usize) -> Vec<u8> {
 /// The default limit of a broker.
 pub(crate) const MAX_SIZE: usize = 4 << 20;
 
-/// ASCII, characters that JSON escapes, and UTF-8 sequences of two, three and four bytes, composed and decomposed.
+/// ASCII, characters that JSON escapes, and UTF-8 sequences of two, three and four bytes, composed and
+/// decomposed.
 const TEXTS: [&str; 8] = [
     "plain",
     "quote \" backslash \\ slash /",

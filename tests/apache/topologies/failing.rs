@@ -1,4 +1,5 @@
-//! One of two brokers is shut down, frozen or killed in the middle of steady traffic. All producers have the default budget of 3 s.
+//! One of two brokers is shut down, frozen or killed in the middle of steady traffic. All producers have the
+//! default budget of 3 s.
 
 use std::{collections::HashMap, thread};
 
@@ -127,8 +128,8 @@ struct FinishedRun {
 }
 
 impl FinishedRuns {
-    /// Compares all sends with the store. Without duplicates, a send fails only if its request was written to the failing broker, and no
-    /// message is stored twice. With them, no send fails.
+    /// Compares all sends with the store. Without duplicates, a send fails only if its request was written to
+    /// the failing broker, and no message is stored twice. With them, no send fails.
     fn check(&self, cluster: &Cluster) {
         for error in self.once.outcomes.values().filter_map(|outcome| outcome.as_ref().err()) {
             let last = error.attempts().last().expect("it was sent");

@@ -157,7 +157,8 @@ async fn producers_and_both_consumers_follow_the_master_that_a_controller_elects
     }
 }
 
-/// Sends for ever. Errors, and receipts which say that the replica does not have the message, promise nothing.
+/// Sends for ever. Errors, and receipts which say that the replica does not have the message, promise
+/// nothing.
 async fn keep_sending(producer: Producer, audits: [Audit; 2], stored: Arc<AtomicUsize>) {
     loop {
         if let Ok(receipt) = producer.send(Message::new(TOPIC, "body")).await
@@ -187,7 +188,8 @@ async fn commit_ten(client: &Client, group: &str) {
     assert_eq!(consumer.shutdown(BUDGET).await.uncommitted, 0);
 }
 
-/// A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does not copy them.
+/// A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does not
+/// copy them.
 fn commit_ten_at_replica(cluster: &Cluster, group: &str) {
     cluster.create_group(group).expect("running brokers");
     for queue in ["0", "1"] {

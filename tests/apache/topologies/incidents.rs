@@ -1,4 +1,5 @@
-//! What the log and `rmq` say about a broker whose faults fail no call. One thread runs each test, so that its log has only its own lines.
+//! What the log and `rmq` say about a broker whose faults fail no call. One thread runs each test, so that
+//! its log has only its own lines.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -31,7 +32,8 @@ async fn the_faulty_one_of_two_brokers_is_named_at_version_five() {
     assert_broker_is_named("5.5.0", "answered 2", "FlushSlaveTimeout").await;
 }
 
-/// A broker that takes itself for a replica gives the `refusal` of a full disk at version 4, and of a busy broker at version 5.
+/// A broker that takes itself for a replica gives the `refusal` of a full disk at version 4, and of a busy
+/// broker at version 5.
 async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     let brokers = ["broker-a", "broker-b"].map(BrokerSpec::new).into();
     let mut cluster = start(ClusterSpec { version: version.to_owned(), brokers, ..ClusterSpec::default() });

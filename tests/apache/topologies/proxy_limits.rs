@@ -18,7 +18,8 @@ async fn a_request_is_not_sent_because_its_reply_could_not_arrive() {
     assert!(error.to_string().contains("use the name servers"), "{error}");
 }
 
-/// The proxy drops responses while it writes a long one. Without a repeat, a queue would wait for the deadline of its pull: 10 s or more.
+/// The proxy drops responses while it writes a long one. Without a repeat, a queue would wait for the
+/// deadline of its pull: 10 s or more.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_queue_of_a_backlog_waits_for_a_dropped_response() {
     let ((cluster, proxy), topic) = (proxied(), "proxied-backlog");

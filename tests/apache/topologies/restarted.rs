@@ -10,7 +10,8 @@ use crate::support::{
     traffic::{ComparedSends, SendResult, Traffic, compare_with_store, resolve},
 };
 
-/// The same kill for three producers: one makes a single attempt, one may retry, and one retries until its deadline.
+/// The same kill for three producers: one makes a single attempt, one may retry, and one retries until its
+/// deadline.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_results_of_all_sends_during_a_kill_of_the_only_broker_agree_with_its_store() {
     let mut cluster = cluster_of(BrokerSpec::new("broker-a"));
@@ -28,8 +29,8 @@ async fn the_results_of_all_sends_during_a_kill_of_the_only_broker_agree_with_it
         runs.iter().for_each(|run| run.traffic.wait_for_stored(SENDS));
         cluster.kill(Member::Broker(0)).expect("a running process");
         cluster.restart(Member::Broker(0)).unwrap_or_else(|error| panic!("{error}"));
-        // If all requests in flight were still on our side of the sockets, the kill left no `Unknown`, and another one
-        // is needed.
+        // If all requests in flight were still on our side of the sockets, the kill left no `Unknown`, and
+        // another one is needed.
         if once.traffic.unknown() > 0 {
             break;
         }

@@ -50,8 +50,8 @@ pub(crate) fn libc() -> String {
     if name.trim().is_empty() { "another".into() } else { name.trim().into() }
 }
 
-/// Starts one run. It has no environment, and its name always has the same length: both are in memory, and the
-/// alignment of data changes the cost of copies.
+/// Starts one run. It has no environment, and its name always has the same length: both are in memory, and
+/// the alignment of data changes the cost of copies.
 fn start(program: &Path, operation: &str, count: u64, profile: &Path) -> Result<Child> {
     let (Some(folder), Some(name)) = (program.parent(), program.file_name()) else {
         return Err("the program has no name".into());

@@ -47,8 +47,8 @@ impl fmt::Display for Part {
     }
 }
 
-/// Returns the rises of more than [`TOLERANCE`]. For another C library, only the instructions of the program are
-/// compared.
+/// Returns the rises of more than [`TOLERANCE`]. For another C library, only the instructions of the program
+/// are compared.
 pub(crate) fn compare(expected: &Figures, counted: &Figures) -> Vec<Difference> {
     let mut differences = Vec::new();
     for Figure { operation, program, whole } in &counted.operations {

@@ -1,12 +1,14 @@
 //! Counts the instructions of the hot operations and compares them with the figures in the repository.
 //! `tests/instructions` builds and starts this program.
 //!
-//! Each operation runs under callgrind twice, with different counts. The difference of the instructions, divided by the
-//! difference of the counts, is the cost of one operation, because set-up and exit are the same in both runs.
+//! Each operation runs under callgrind twice, with different counts. The difference of the instructions,
+//! divided by the difference of the counts, is the cost of one operation, because set-up and exit are the
+//! same in both runs.
 //!
-//! Everything that changes the counts from run to run is fixed: time is paused, one thread does everything, and the
-//! environment and the name of the program are always the same. Two things remain random: the seeds of hash maps, which
-//! do not change the cost, and the order in which `select!` polls its branches, which only affects the set-up.
+//! Everything that changes the counts from run to run is fixed: time is paused, one thread does everything,
+//! and the environment and the name of the program are always the same. Two things remain random: the seeds
+//! of hash maps, which do not change the cost, and the order in which `select!` polls its branches, which
+//! only affects the set-up.
 
 mod callgrind;
 mod figures;

@@ -11,8 +11,8 @@ mod table;
 /// An operation whose set-up has the same cost for every count.
 pub(crate) struct Operation {
     pub(crate) name: &'static str,
-    /// How often it is performed in each run. The smaller count is enough to grow all buffers and maps to their final
-    /// size.
+    /// How often it is performed in each run. The smaller count is enough to grow all buffers and maps to
+    /// their final size.
     pub(crate) counts: [u64; 2],
     /// Sets up the operation and performs it.
     pub(crate) perform: fn(u64),

@@ -29,7 +29,8 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts the servers with an empty [`TOPIC`]. The broker has all tiers of the JIT compiler, so it needs a warm-up.
+    /// Starts the servers with an empty [`TOPIC`]. The broker has all tiers of the JIT compiler, so it needs
+    /// a warm-up.
     pub(crate) fn start(backend: Backend) -> Result<Self> {
         Self::start_with(backend, &jvm::BROKER_OPTIONS)
     }
@@ -39,8 +40,9 @@ impl Broker {
         // A broker needs its timer wheel to serve POP consumers.
         let has_timers = backend != Backend::Apache;
         let broker = BrokerSpec::new("broker-a").with("timerWheelEnable", has_timers.to_string());
-        // Apache's defaults. With the settings of the tests, each commit costs the broker another write, and commits can stall under load.
-        // With the defaults, a thread spins once transactions have ceased, so they must be the last load of a broker.
+        // Apache's defaults. With the settings of the tests, each commit costs the broker another write, and
+        // commits can stall under load. With the defaults, a thread spins once transactions have ceased, so
+        // they must be the last load of a broker.
         let broker =
             broker.with("transactionOpBatchInterval", "3000").with("transactionOpMsgMaxSize", "4096");
         let broker = broker.with_options(options.iter().map(|&option| option.to_owned()));
@@ -88,7 +90,8 @@ impl Broker {
         Ok(self.cluster.wait_for_index()?)
     }
 
-    /// Calls `receive` with the name of a new topic, which meanwhile gets messages with the time of their send.
+    /// Calls `receive` with the name of a new topic, which meanwhile gets messages with the time of their
+    /// send.
     pub(crate) fn with_timed_topic<T>(&self, receive: impl FnOnce(String) -> Result<T>) -> Result<T> {
         let topic = match self.timed_topics.replace(self.timed_topics.get() + 1) {
             0 => messages::TIMED_TOPIC.to_owned(),

@@ -136,7 +136,8 @@ impl Comparison {
 
     /// Warms the broker and Java's clients up, and runs all rounds. `rate` limits the requests per second.
     ///
-    /// A run that fails is added to `failures` and has no measurement. A client that keeps failing is given up.
+    /// A run that fails is added to `failures` and has no measurement. A client that keeps failing is given
+    /// up.
     pub(crate) fn run(
         &self,
         server: &Server,
@@ -221,9 +222,11 @@ impl Comparison {
             }
             Server::Apache(_) if self.part == Part::Consumers => run(options(None, 200)),
             Server::Apache(broker) => {
-                // Otherwise this client would share the processors with the work that the previous one has left.
+                // Otherwise this client would share the processors with the work that the previous one has
+                // left.
                 broker.cluster.wait_for_index()?;
-                // The first responses to thousands of single sends take that long, and so does a consumer to adapt to a round trip.
+                // The first responses to thousands of single sends take that long, and so does a consumer to
+                // adapt to a round trip.
                 let starts_slowly = self.load.in_flight > 1_000 || self.backend() == Backend::Relayed;
                 run(options(None, if starts_slowly { 400 } else { 200 }))
             }

@@ -83,7 +83,8 @@ pub(crate) fn grid_row() -> Result<ClientProgram> {
 
 /// Java's producer in the failure scenarios.
 pub(crate) fn sender() -> Result<ClientProgram> {
-    // At these low rates the optimizing compiler would work for minutes, and take the processors from the sends.
+    // At these low rates the optimizing compiler would work for minutes, and take the processors from the
+    // sends.
     java("BenchSender", &["-XX:TieredStopAtLevel=1"])
 }
 
@@ -131,7 +132,8 @@ pub(crate) fn output() -> PathBuf {
     root().join("target/bench")
 }
 
-/// The Java client when the broker distributes the messages, as it does for [`PopConsumer`](rocketmq_client::PopConsumer).
+/// The Java client when the broker distributes the messages, as it does for
+/// [`PopConsumer`](rocketmq_client::PopConsumer).
 pub(crate) const JAVA_POP: &str = "java-pop";
 /// The Java client with its `autoBatch`.
 pub(crate) const JAVA_BATCHES: &str = "java-batches";

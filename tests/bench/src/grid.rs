@@ -1,4 +1,5 @@
-//! Each consumer in each workload, beside Java's listener of the same order. `grid/method.md` describes the measurements.
+//! Each consumer in each workload, beside Java's listener of the same order. `grid/method.md` describes the
+//! measurements.
 
 pub(crate) mod consumer;
 mod figures;

@@ -68,7 +68,8 @@ impl Jvms {
         })
     }
 
-    /// Runs a client once: in its JVM, or in a new process if it has none. A JVM that fails is replaced for the next run.
+    /// Runs a client once: in its JVM, or in a new process if it has none. A JVM that fails is replaced for
+    /// the next run.
     pub(crate) fn run(&mut self, program: &ClientProgram, options: &ClientOptions) -> Result<Measurement> {
         let Some(role) = program.java_role else { return program.run(options) };
         if !self.running.contains_key(&program.name) {
@@ -101,7 +102,8 @@ fn command(role: &str, options: &ClientOptions) -> Result<String> {
     Ok(format!("{role} {}", option_words(options)?.join(" ")))
 }
 
-/// Repeats `run` until the JIT compiler has been nearly idle for `settled_runs` in a row, or `limit` has passed.
+/// Repeats `run` until the JIT compiler has been nearly idle for `settled_runs` in a row, or `limit` has
+/// passed.
 pub(crate) fn warm_up(
     name: &str,
     limit: Duration,
@@ -119,12 +121,14 @@ pub(crate) fn warm_up(
     Ok(())
 }
 
-/// Options with which a JVM is warm sooner. On two cores it would have one optimizing compiler thread, which gets little time
-/// beside those of the client and the broker. The threads must last, since their processor time is read.
+/// Options with which a JVM is warm sooner. On two cores it would have one optimizing compiler thread, which
+/// gets little time beside those of the client and the broker. The threads must last, since their processor
+/// time is read.
 pub(crate) const OPTIONS: [&str; 2] = ["-XX:CICompilerCount=6", "-XX:-UseDynamicNumberOfCompilerThreads"];
 /// The same with all tiers of the compiler, of which the brokers of the tests have only the first.
 pub(crate) const BROKER_OPTIONS: [&str; 3] = [OPTIONS[0], OPTIONS[1], "-XX:TieredStopAtLevel=4"];
-/// The compiler's part of the processor time in a run of a warm JVM, at most. It is above half while the hot code is compiled.
+/// The compiler's part of the processor time in a run of a warm JVM, at most. It is above half while the hot
+/// code is compiled.
 const SETTLED_PERCENT: f64 = 10.0;
 pub(crate) const SETTLED_RUNS: usize = 3;
 

@@ -1,7 +1,8 @@
 //! The benchmark: clients side by side, each in a process of its own, at the same server.
 //!
-//! `bench serve` runs a server. `bench client` loads it with one client and prints one [`Measurement`]. The other
-//! commands start such processes in turn and compare their output, so a client may be written in any language.
+//! `bench serve` runs a server. `bench client` loads it with one client and prints one [`Measurement`]. The
+//! other commands start such processes in turn and compare their output, so a client may be written in any
+//! language.
 
 mod broker;
 mod clients;
@@ -59,12 +60,13 @@ enum Command {
     Sender,
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///
-    /// The pages are saved under target/bench. Only a full run of all sections also replaces those in docs/performance.
-    /// The exit code is 1 if a must is missed or cannot be measured.
+    /// The pages are saved under target/bench. Only a full run of all sections also replaces those in
+    /// docs/performance. The exit code is 1 if a must is missed or cannot be measured.
     Run(RunOptions),
     /// Measures two clients in turn, and prints their measurements and the ratios.
     Pair {
-        /// The name of a client, or the path of a program that takes the same options and prints the same line.
+        /// The name of a client, or the path of a program that takes the same options and prints the same
+        /// line.
         first: String,
         /// Another.
         second: String,
@@ -78,7 +80,8 @@ enum Command {
     Codec,
 }
 
-/// Runs the command line. With a `probe`, the process counts allocations and writes, and its times are not valid.
+/// Runs the command line. With a `probe`, the process counts allocations and writes, and its times are not
+/// valid.
 #[must_use]
 pub fn main(probe: Option<CounterProbe>) -> ExitCode {
     let done = match Command::parse() {

@@ -1,4 +1,5 @@
-//! The messages that consumers receive: many that are stored before they start, and some that are sent meanwhile.
+//! The messages that consumers receive: many that are stored before they start, and some that are sent
+//! meanwhile.
 
 use std::{
     thread,
@@ -35,7 +36,8 @@ pub(crate) async fn store(producer: &Producer, topic: &str, queues: u32, count: 
     Ok(())
 }
 
-/// Waits for `time`, or until a consumer has `received` three quarters of its stored messages. After that, a queue may be empty.
+/// Waits for `time`, or until a consumer has `received` three quarters of its stored messages. After that, a
+/// queue may be empty.
 pub(crate) fn wait_while_backlog_lasts(options: &ClientOptions, time: Duration, received: impl Fn() -> u64) {
     let backlog = if options.tag.is_some() { STORED / TAGGED } else { STORED };
     let end = Instant::now() + time;
@@ -69,7 +71,8 @@ pub(crate) fn timed_body() -> Result<String, SystemTimeError> {
     Ok(format!("{:.<1$}", now_us()?, CONSUMER_LOAD.body))
 }
 
-/// When a message was sent, in microseconds since the Unix epoch. `None` if its body does not begin with the time.
+/// When a message was sent, in microseconds since the Unix epoch. `None` if its body does not begin with the
+/// time.
 pub(crate) fn sent_us(body: &[u8]) -> Option<i64> {
     decimal::read(body).map(|(sent, _)| sent)
 }

@@ -51,7 +51,8 @@ impl Scenario {
         matches!(self, Self::Waiting | Self::PopWaiting).then_some(10)
     }
 
-    /// The values of all settings that any scenario changes, as a properties file. The second of each pair is Apache's default.
+    /// The values of all settings that any scenario changes, as a properties file. The second of each pair is
+    /// Apache's default.
     pub(crate) fn broker_settings(self) -> String {
         let in_memory_percent = if self == Self::Old { 0 } else { 40 };
         let (count, bytes) = if self == Self::TunedBroker { (1_024, 4 << 20) } else { (32, 256 << 10) };
@@ -62,7 +63,8 @@ impl Scenario {
     }
 }
 
-/// One JVM has all roles, so the comparison that shows its memory is the first. POP is the last, because its acks leave work at the broker.
+/// One JVM has all roles, so the comparison that shows its memory is the first. POP is the last, because its
+/// acks leave work at the broker.
 pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
     let java = foreign.java("java", "consumer");
     let beside_java = |ours: &[&str]| programs(ours, [java.clone()]);
@@ -153,7 +155,8 @@ const THOROUGH: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
 /// The broker takes most of the CPU time, so the clients differ by less than two rounds of one client do.
 const CLOSE: (usize, u64) = (11, 1_500);
-/// A p99 needs thousands of times in each run, and many rounds, because one pause of the broker can decide it.
+/// A p99 needs thousands of times in each run, and many rounds, because one pause of the broker can decide
+/// it.
 const TAIL: (usize, u64) = (7, 2_500);
 
 const BACKLOG: &str = "Times in headings are round trips. Consumers have default settings, and read 4 queues with handlers that yield once; a request is a message. \

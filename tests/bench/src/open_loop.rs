@@ -1,8 +1,8 @@
 //! The open loop: requests are due at a fixed rate, whether or not those before them got their response.
 //!
-//! A fixed number of callers take the due requests in order. With a task for each request, a pause of a millisecond would overflow
-//! the local queue of the runtime's worker, which holds 256 tasks. The rest would starve in the shared queue, and the times would be
-//! those of the scheduler.
+//! A fixed number of callers take the due requests in order. With a task for each request, a pause of a
+//! millisecond would overflow the local queue of the runtime's worker, which holds 256 tasks. The rest would
+//! starve in the shared queue, and the times would be those of the scheduler.
 
 use std::{
     mem,
@@ -21,7 +21,8 @@ use crate::{ClientOptions, Measurement, Result, clients::Multiplexed};
 
 /// Sends `rate` requests per second, spread over `callers`.
 ///
-/// Times start when a request is due, so they include the wait for a free caller, and the delay of the pacing: up to [`TICK`] and the wake-up.
+/// Times start when a request is due, so they include the wait for a free caller, and the delay of the
+/// pacing: up to [`TICK`] and the wake-up.
 pub(crate) async fn run<C: Multiplexed>(
     options: &ClientOptions,
     rate: u64,

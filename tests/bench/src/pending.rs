@@ -11,8 +11,8 @@ use std::{
 
 use crate::{CounterProbe, Result, clients::Multiplexed};
 
-/// Leaves `count` requests without a response, each in a task of its own. Returns the heap bytes that each holds, if
-/// allocations are counted.
+/// Leaves `count` requests without a response, each in a task of its own. Returns the heap bytes that each
+/// holds, if allocations are counted.
 pub(crate) async fn add<C: Multiplexed>(
     mut caller: C,
     count: usize,

@@ -82,7 +82,8 @@ fn producers(foreign: &Foreign) -> Vec<Comparison> {
         ours.iter().map(|client| ComparedClient { counter: Some(counter), ..client.clone() }).collect()
     });
     let [one, few, most] = PRODUCER_LOADS;
-    // A JVM warms up under its first load, so that is the one with the highest rate. Transactions leave work at the broker.
+    // A JVM warms up under its first load, so that is the one with the highest rate. Transactions leave work
+    // at the broker.
     let parts = [
         // A must depends on this time, so it has more and longer rounds.
         (Part::Producers, &[most][..], all.clone(), (5, 1_000)),
@@ -140,7 +141,8 @@ pub(crate) const RAW_CONSUMER: &str = "raw-consumer";
 pub(crate) const ONE_PULL: &str = "group-one-pull";
 pub(crate) const OURS: &str = "ours";
 const CLIENTS: [&str; 3] = ["raw", "raw-full", OURS];
-/// Rounds and milliseconds of each run of the main comparisons. The median of an odd number of rounds was measured.
+/// Rounds and milliseconds of each run of the main comparisons. The median of an odd number of rounds was
+/// measured.
 const THOROUGH: (usize, u64) = (5, 300);
 const INFORMATIVE: (usize, u64) = (3, 300);
 /// A broker is less regular than the neutral server, so each run takes longer.

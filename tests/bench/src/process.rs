@@ -33,7 +33,8 @@ impl ClientProcess {
 
     /// Starts a client that responds to each line of its input with a line of JSON.
     pub(crate) fn start(command: &mut Command) -> Result<Self> {
-        // A suspended process does not see the end of its input, but the system hangs up an orphaned group that has one.
+        // A suspended process does not see the end of its input, but the system hangs up an orphaned group
+        // that has one.
         Self::spawn(command.stdin(Stdio::piped()).process_group(0))
     }
 
@@ -53,7 +54,8 @@ impl ClientProcess {
         self.child.id()
     }
 
-    /// Sends a command that measures. The process is then suspended, so that it takes no processor time from other clients.
+    /// Sends a command that measures. The process is then suspended, so that it takes no processor time from
+    /// other clients.
     pub(crate) fn measure(&mut self, command: &str) -> Result<Measurement> {
         self.send(command)?;
         let measurement = self.read_measurement()?;

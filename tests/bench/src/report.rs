@@ -183,7 +183,8 @@ fn load(Load { workers, connections, body, in_flight }: Load) -> String {
     )
 }
 
-/// A table with one row for each client under each load. A ratio is that of the client's metric to another client's.
+/// A table with one row for each client under each load. A ratio is that of the client's metric to another
+/// client's.
 pub(crate) fn clients<'a>(
     all: impl IntoIterator<Item = &'a Rounds>,
     metrics: &[Metric],

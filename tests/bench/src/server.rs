@@ -35,7 +35,8 @@ pub(crate) enum Backend {
     Relayed,
 }
 
-/// Serves until standard input ends, so that the server ends with the process that started it, however that ends.
+/// Serves until standard input ends, so that the server ends with the process that started it, however that
+/// ends.
 pub(crate) fn serve(backend: Backend) -> Result<()> {
     match backend {
         Backend::Neutral => serve_neutral(),
@@ -75,7 +76,8 @@ fn serve_embedded() -> Result<()> {
     Ok(())
 }
 
-/// Listens on [`MAX_CONNECTIONS`] loopback addresses with the same port, and on one more for TLS, with a thread for each connection.
+/// Listens on [`MAX_CONNECTIONS`] loopback addresses with the same port, and on one more for TLS, with a
+/// thread for each connection.
 fn serve_neutral() -> Result<()> {
     let first = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = first.local_addr()?;

@@ -24,7 +24,8 @@ use crate::{
     trouble,
 };
 
-/// The sections of the benchmark, each with a page of figures. They run in this order, in which they can share servers.
+/// The sections of the benchmark, each with a page of figures. They run in this order, in which they can
+/// share servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Section {
     Transport,
@@ -51,9 +52,11 @@ impl Section {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and trouble need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and trouble
+    /// need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
-    /// Measures only the thresholds, unless other sections, parts or clients are named. Leaves out Go and the published crates.
+    /// Measures only the thresholds, unless other sections, parts or clients are named. Leaves out Go and the
+    /// published crates.
     #[arg(long)]
     quick: bool,
     /// Leaves out the published crates, which take long to build. The run still counts as full.
@@ -70,7 +73,8 @@ pub(crate) struct RunOptions {
     /// The most rounds of each comparison.
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
-    /// The longest warm-up of a new JVM, and of the broker for each comparison, in seconds: 30 by default, and 20 with --quick.
+    /// The longest warm-up of a new JVM, and of the broker for each comparison, in seconds: 30 by default,
+    /// and 20 with --quick.
     #[arg(long, value_name = "SECONDS")]
     warm_up: Option<u64>,
 }
@@ -91,7 +95,8 @@ impl RunOptions {
         self.quick && !self.is_selective()
     }
 
-    /// Whether the run measures everything in full, so that its figures may replace those of the documentation.
+    /// Whether the run measures everything in full, so that its figures may replace those of the
+    /// documentation.
     fn is_full(&self) -> bool {
         let is_shortened =
             self.quick || self.is_selective() || self.rounds.is_some() || self.warm_up.is_some();
@@ -122,7 +127,8 @@ impl RunOptions {
         grid::Selection::new(|part| is_chosen(&self.parts, part), |client| is_chosen(&self.clients, client))
     }
 
-    /// Refuses a name that selects nothing. Otherwise a typo would leave out the thresholds, and the run would pass.
+    /// Refuses a name that selects nothing. Otherwise a typo would leave out the thresholds, and the run
+    /// would pass.
     fn check_names<'a>(&self, planned: impl IntoIterator<Item = &'a Comparison>) -> Result<()> {
         let mut known = Vec::new();
         if self.sections().any(|section| section == Section::Trouble) {

@@ -14,8 +14,8 @@ use crate::{ClientOptions, Measurement, Result, program::ClientProgram};
 pub(crate) enum SyscallCounter {
     /// Trace points of the kernel, which cost a request a few hundred nanoseconds.
     Perf,
-    /// A tracer that stops the process at each call. The client is several times slower, so more responses arrive
-    /// together and it makes fewer calls per request.
+    /// A tracer that stops the process at each call. The client is several times slower, so more responses
+    /// arrive together and it makes fewer calls per request.
     Strace,
 }
 
@@ -40,7 +40,8 @@ impl SyscallCounter {
         }
     }
 
-    /// Runs the client without a warm-up, so that only the few calls of its start do not belong to measured requests.
+    /// Runs the client without a warm-up, so that only the few calls of its start do not belong to measured
+    /// requests.
     pub(crate) fn run(self, program: &ClientProgram, options: ClientOptions) -> Result<Measurement> {
         let file = NamedTempFile::new()?.into_temp_path();
         let program = program.started_by(self.program(), self.arguments(&file.display().to_string()));

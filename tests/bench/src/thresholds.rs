@@ -3,8 +3,8 @@
 //! They are counts, memory, and the main ratios to Java. A ratio of times moves by a fifth between
 //! runs of the same code, so its limit is a third worse than the measured figure.
 //!
-//! A [`Threshold`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid,
-//! the idle member and the failure scenarios have no comparisons, so they make their own checks.
+//! A [`Threshold`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups,
+//! the grid, the idle member and the failure scenarios have no comparisons, so they make their own checks.
 
 use std::fmt;
 
@@ -41,8 +41,8 @@ pub(crate) fn of(section: Section) -> Vec<Threshold> {
             producer(Part::SystemCalls, WRITES, AtMost(0.5)),
         ],
         Section::Network => vec![
-            // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on the
-            // machine, and the limit follows the measured figure for slow cores.
+            // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on
+            // the machine, and the limit follows the measured figure for slow cores.
             consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(10.8)).divided_by("java"),
             consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(9.9)).divided_by("java"),
             consumer(Scenario::Old, GROUP, RATE, Limit::third_below(14.4)).divided_by("java"),

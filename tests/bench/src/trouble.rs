@@ -1,8 +1,8 @@
 //! Our producer and Java's at a cluster in trouble. `trouble/method.md` describes the measurements.
 //!
 //! For each of the [`loads`], this file tells the [`sender`] processes when to send, while [`servers`] causes
-//! the trouble, mostly through the [`filters`] of its relays. The fate of every message goes into a [`record`],
-//! from which [`targets`], [`page`] and [`picture`] take their figures.
+//! the trouble, mostly through the [`filters`] of its relays. The fate of every message goes into a
+//! [`record`], from which [`targets`], [`page`] and [`picture`] take their figures.
 
 mod filters;
 mod loads;
@@ -36,8 +36,8 @@ pub(crate) fn load_names() -> impl Iterator<Item = &'static str> {
     LOADS.iter().map(|load| load.name)
 }
 
-/// Measures the chosen loads, and draws the burst to `picture`. Returns the text of the page and the checks of
-/// its thresholds.
+/// Measures the chosen loads, and draws the burst to `picture`. Returns the text of the page and the checks
+/// of its thresholds.
 pub(crate) fn measure(is_chosen: impl Fn(&str) -> bool, picture: &Path) -> Result<(String, Vec<Check>)> {
     let (chosen, left_out): (Vec<_>, Vec<_>) = LOADS.into_iter().partition(|load| is_chosen(load.name));
     let records = if chosen.is_empty() { Vec::new() } else { run_all(&chosen)? };

@@ -38,7 +38,8 @@ pub(crate) fn body(options: &ClientOptions) -> Bytes {
     Bytes::from(vec![b'.'; options.load.body])
 }
 
-/// The server of each connection: the same port on successive loopback addresses, so that each is a peer of its own.
+/// The server of each connection: the same port on successive loopback addresses, so that each is a peer of
+/// its own.
 pub(crate) fn servers(options: &ClientOptions) -> impl Iterator<Item = SocketAddr> {
     let server = options.server;
     (0..options.load.connections as u32).map(move |place| match server.ip() {

@@ -30,7 +30,8 @@ fn queue_id(request: &Command) -> i64 {
     request.require("queueId").expect("a queue")
 }
 
-/// A broker that responds after 5 ms with a hundred times the number of the queue, and never for the `stalled` queues.
+/// A broker that responds after 5 ms with a hundred times the number of the queue, and never for the
+/// `stalled` queues.
 fn broker(stalled: &'static [i64]) -> impl Fn(&Command, usize) -> Reply + Send + Sync {
     move |request, _| match queue_id(request) {
         id if stalled.contains(&id) => Reply::Silence,

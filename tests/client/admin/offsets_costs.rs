@@ -6,7 +6,8 @@ use allocation_counter::measure;
 use rocketmq_client::{Client, EmbeddedBroker, OffsetResults, TimeBoundary};
 use tokio::runtime::{Builder, Runtime};
 
-/// A request needs its record in the transport, and its boxed future. A read that can take several requests has a box, too.
+/// A request needs its record in the transport, and its boxed future. A read that can take several requests
+/// has a box, too.
 #[test]
 fn a_read_allocates_only_for_its_request_and_its_future() {
     // Only the allocations of this thread are counted.

@@ -83,7 +83,8 @@ async fn a_reset_is_not_repeated_for_a_member_that_reports_no_resets() {
     assert_eq!(broker.count(222), 1);
 }
 
-/// An old broker passes the committed offset on to the members, which is 2 here whatever the operator commits.
+/// An old broker passes the committed offset on to the members, which is 2 here whatever the operator
+/// commits.
 #[tokio::test(start_paused = true)]
 async fn the_reset_of_one_queue_fails_if_the_commit_of_a_member_has_undone_it() {
     let (network, broker) = cluster(2, |_, _| body("{}"));
@@ -110,7 +111,8 @@ async fn check(network: &Network) -> (Vec<String>, u64) {
     (members.collect(), began.elapsed().as_secs())
 }
 
-/// A broker with the members `owner` and `other`, whose offset is `committed` after the reset. `member` gets an id, and the seconds since then.
+/// A broker with the members `owner` and `other`, whose offset is `committed` after the reset. `member` gets
+/// an id, and the seconds since then.
 fn cluster(
     committed: i64,
     member: impl Fn(&str, Option<u64>) -> Reply + Send + Sync + 'static,

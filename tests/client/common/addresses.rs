@@ -1,4 +1,5 @@
-//! Brokers that announce an address of another network: the translation of addresses, and the errors without it.
+//! Brokers that announce an address of another network: the translation of addresses, and the errors without
+//! it.
 
 use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 

@@ -60,7 +60,8 @@ fn a_mistaken_filter_is_not_taken_for_a_tag() {
     }
 }
 
-/// Generic parameters would take `"*"` and a `String` as they are, but these calls of released programs would no longer compile.
+/// Generic parameters would take `"*"` and a `String` as they are, but these calls of released programs would
+/// no longer compile.
 #[tokio::test]
 async fn arguments_are_inferred_and_coerced() -> Result<(), Box<dyn std::error::Error>> {
     static NAMESRV: LazyLock<String> = LazyLock::new(|| "ns:1".to_owned());

@@ -55,7 +55,8 @@ enum Then {
     Shutdown,
 }
 
-/// A name server and broker. It cuts a connection `chunks` reads after the code of the first request with `code`.
+/// A name server and broker. It cuts a connection `chunks` reads after the code of the first request with
+/// `code`.
 #[derive(Clone, Debug)]
 struct Server {
     code: i32,

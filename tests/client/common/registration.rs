@@ -151,7 +151,8 @@ async fn requests_never_unregister_the_group_of_their_producer() {
     );
 }
 
-/// Replies once to each request, as Java's clients do, so that a reply is lost if the broker does not know the requester.
+/// Replies once to each request, as Java's clients do, so that a reply is lost if the broker does not know
+/// the requester.
 async fn reply_to_all(client: Client) {
     let consumer = client.group_consumer("shop").subscribe("prices", MessageFilter::All);
     let consumer = consumer.start(QueuePosition::Earliest).build().expect("valid settings");

@@ -40,7 +40,8 @@ const MIB: usize = 1 << 20;
 const LARGE: usize = 4 * MIB - 1_024;
 const HUNDRED_MBIT: u32 = 12_500_000;
 
-/// A name server and a broker with the topic `orders`, for any number of groups. Every group begins at offset 0.
+/// A name server and a broker with the topic `orders`, for any number of groups. Every group begins at
+/// offset 0.
 #[derive(Clone, Debug)]
 struct Broker(Arc<Mutex<State>>);
 
@@ -159,7 +160,8 @@ impl State {
         }
     }
 
-    /// Appends records from `offset` on as Apache's store does: one of any length, and further ones up to 256 KiB. Returns their number.
+    /// Appends records from `offset` on as Apache's store does: one of any length, and further ones up to
+    /// 256 KiB. Returns their number.
     fn read(&mut self, queue: usize, offset: usize, max: usize, body: &mut Vec<u8>) -> usize {
         let (before, mut count) = (body.len(), 0);
         for (at, &len) in self.queues[queue].iter().enumerate().skip(offset).take(max) {
@@ -340,8 +342,8 @@ async fn usage_requests_in_flight_and_the_shutdown_cover_both_connections() {
     assert!(client.usage().peers.iter().all(|peer| peer.connections == 0));
 }
 
-/// Runs 100 groups, which use `clients` clients in turn. Returns the time until each has processed its messages, and the number of queues
-/// whose last offset is not committed after the shutdown.
+/// Runs 100 groups, which use `clients` clients in turn. Returns the time until each has processed its
+/// messages, and the number of queues whose last offset is not committed after the shutdown.
 async fn run_groups(kind: Kind, clients: usize) -> (Duration, usize) {
     const GROUPS: usize = 100;
     const QUEUES: usize = 8;

@@ -23,7 +23,8 @@ use rocketmq_transport::{
 
 use crate::support::network::{MS, Network, Reply, STORED, answer, message};
 
-/// A long text with line breaks, a forged log line, and control characters for the text direction and the terminal.
+/// A long text with line breaks, a forged log line, and control characters for the text direction and the
+/// terminal.
 static HOSTILE: LazyLock<String> =
     LazyLock::new(|| format!("x\r\nWARN forged\u{2028}\u{202e}\u{1b}[31m\u{0}{}", "long ".repeat(200_000)));
 

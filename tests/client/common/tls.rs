@@ -22,7 +22,8 @@ impl Connector for Relays {
     }
 }
 
-/// Relays that accept TLS: with a certificate for its address at the name server, and with `issued` at the broker.
+/// Relays that accept TLS: with a certificate for its address at the name server, and with `issued` at the
+/// broker.
 async fn relays(embedded: &EmbeddedBroker, authority: &Authority, issued: &Issued) -> Arc<Relays> {
     steady_clock();
     let (_, broker) = embedded.brokers().next().expect("a broker");

@@ -1,5 +1,5 @@
-//! Load balancers, proxies and forwarded ports: they accept connections while no server runs behind them, and one address can lead to
-//! several servers.
+//! Load balancers, proxies and forwarded ports: they accept connections while no server runs behind them, and
+//! one address can lead to several servers.
 
 use std::{
     sync::{

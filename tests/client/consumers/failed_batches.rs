@@ -36,7 +36,8 @@ impl Calls {
     }
 }
 
-/// Processes four batches of up to 50 at a time in a new task. Each takes 10 ms, and `verdict` gets the first records of its messages.
+/// Processes four batches of up to 50 at a time in a new task. Each takes 10 ms, and `verdict` gets the first
+/// records of its messages.
 fn run(
     cluster: &Cluster,
     consumer: &impl MessageConsumer,
@@ -112,7 +113,8 @@ async fn a_series_of_bad_messages_takes_no_good_one_along() {
         let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[1]));
         only_bad_ones_die(&cluster, &calls, SERIES).await;
     });
-    // Without an attempt limit, only bisection frees the good messages. It tries a few random messages every 5 s.
+    // Without an attempt limit, only bisection frees the good messages. It tries a few random messages every
+    // 5 s.
     for_each_consumer!(
         with_delays(Cluster::with(1, 30)),
         |builder| builder.max_attempts(1_000).retry_delays([SECOND]),

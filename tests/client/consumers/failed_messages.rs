@@ -73,7 +73,8 @@ async fn a_send_back_is_made_only_if_the_broker_shows_that_it_is_safe() {
     let mut other = record(0, 0, b"apples", "");
     // Changes the record's store timestamp.
     other[63] += 1;
-    // The responses about the record, the group and all groups. Then the number of send-backs and of warnings.
+    // The responses about the record, the group and all groups. Then the number of send-backs and of
+    // warnings.
     for (view, one, all, expected) in [
         (stored(record(0, 0, b"apples", "")), safe, unknown, (2, 0)),
         (stored(record(0, 0, b"apples", "")), unknown, of_all, (2, 0)),

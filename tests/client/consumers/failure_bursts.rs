@@ -1,4 +1,5 @@
-//! Thousands of messages fail at once. Their retry requests must neither time out in the queue nor starve the producers on the link.
+//! Thousands of messages fail at once. Their retry requests must neither time out in the queue nor starve the
+//! producers on the link.
 
 use std::sync::Arc;
 

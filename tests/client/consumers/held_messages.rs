@@ -24,7 +24,8 @@ const BOUND: Duration = Duration::from_secs(20);
 /// How long the application works on its messages after the shutdown has begun.
 const WORK: Duration = Duration::from_secs(5);
 
-/// Shuts `client` down while the application works, and then runs `settle`. Returns the report and the time of the shutdown.
+/// Shuts `client` down while the application works, and then runs `settle`. Returns the report and the time
+/// of the shutdown.
 async fn shut_down(client: &Client, settle: impl Future<Output = ()>) -> (ShutdownReport, Duration) {
     let began = Instant::now();
     let application = async {
@@ -34,7 +35,8 @@ async fn shut_down(client: &Client, settle: impl Future<Output = ()>) -> (Shutdo
     tokio::join!(async { (client.shutdown(BOUND).await, began.elapsed()) }, application).0
 }
 
-/// Checks that the shutdown has waited for ten messages: until they were acked, or else until shortly before its bound.
+/// Checks that the shutdown has waited for ten messages: until they were acked, or else until shortly before
+/// its bound.
 #[track_caller]
 fn assert_waited((report, elapsed): (ShutdownReport, Duration), acked: usize) {
     assert_eq!((report.finished, report.unfinished), (acked, 10 - acked));

@@ -140,7 +140,8 @@ async fn each_queue_notices_a_new_topic_whatever_the_others_have_found() {
     }
 }
 
-/// A queue with 200 messages, from which the group has consumed 205. An election lost the last five, and `added` new messages followed.
+/// A queue with 200 messages, from which the group has consumed 205. An election lost the last five, and
+/// `added` new messages followed.
 ///
 /// The elected replica has been running since before the first message.
 async fn after_election(added: usize) -> Cluster {
@@ -179,7 +180,8 @@ async fn a_start_past_the_end_of_a_topic_that_was_created_again_gets_all_message
     }
 }
 
-/// The new master delivered these messages, but their store host is the broker that stored their first record.
+/// The new master delivered these messages, but their store host is the broker that stored their first
+/// record.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn the_store_host_of_a_delayed_message_or_a_transaction_does_not_prove_it_old() {
@@ -293,7 +295,8 @@ async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
     assert!(logged(&log, "truncated"));
 }
 
-/// Without the `GET` permission, the start pulls the message before its offset, which takes eight seconds here.
+/// Without the `GET` permission, the start pulls the message before its offset, which takes eight seconds
+/// here.
 #[tokio::test(start_paused = true)]
 async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_no_send() {
     for is_restricted in [false, true] {

@@ -1,6 +1,7 @@
 //! A single lost or late response delays a consumer by seconds, and loses no message.
 //!
-//! The sweep runs a start, a join, a failed message and a shutdown, and injects a fault into each of their requests in turn.
+//! The sweep runs a start, a join, a failed message and a shutdown, and injects a fault into each of their
+//! requests in turn.
 
 use std::{
     collections::BTreeSet,

@@ -200,7 +200,8 @@ async fn a_message_that_always_fails_holds_up_no_other_one_of_a_broadcasting_mem
 
 #[tokio::test(start_paused = true)]
 async fn a_stuck_key_holds_up_no_other_key_and_its_messages_follow_in_order() {
-    // Two keys have many more messages than the buffer holds. One fails until 100 s, and one hangs until 150 s.
+    // Two keys have many more messages than the buffer holds. One fails until 100 s, and one hangs until
+    // 150 s.
     let (cluster, began) = (keyed(6_000, |offset| offset % 10), Instant::now());
     let consumer = started(cluster.member().ordered_by_key().max_buffered(128)).await;
     let processed = Processed::default();
@@ -228,7 +229,8 @@ async fn a_stuck_key_holds_up_no_other_key_and_its_messages_follow_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn the_attempts_of_a_stuck_key_do_not_count_as_progress() {
-    // With some of these limits, the queue has capacity for a pull only while the failing message is out of the buffer.
+    // With some of these limits, the queue has capacity for a pull only while the failing message is out of
+    // the buffer.
     for (limit, delay) in
         sweep::cases((8..=24).flat_map(|limit| [300, 1_000, 3_000].map(|delay| (limit, delay * MS))))
     {

@@ -35,7 +35,8 @@ fn offsets(batch: &[impl Deref<Target = ReceivedMessage>]) -> Vec<i64> {
     batch.iter().map(|message| message.queue_offset()).collect()
 }
 
-/// Checks that each batch has messages of one queue, and continues the previous batch of that queue. Returns the number of messages.
+/// Checks that each batch has messages of one queue, and continues the previous batch of that queue. Returns
+/// the number of messages.
 #[track_caller]
 fn assert_consecutive(batches: &[Vec<ReceivedMessage>]) -> i64 {
     let mut next = BTreeMap::new();
@@ -60,7 +61,8 @@ fn fail_once(batch: &[ReceivedMessage]) -> impl Future<Output = Result<(), Handl
     ready(if fails { Err("a deadlock".into()) } else { Ok(()) })
 }
 
-/// Checks that 1,000 messages in each of four queues are written in full batches, although each request takes time.
+/// Checks that 1,000 messages in each of four queues are written in full batches, although each request takes
+/// time.
 async fn assert_full_batches<C: MessageConsumer>(build: impl FnOnce(&Client) -> C) {
     let cluster = Cluster::with(4, 0);
     for number in 0..4_000 {
@@ -216,7 +218,8 @@ async fn a_batch_that_is_filling_does_not_delay_a_handover() {
     }
 }
 
-/// Runs batches of up to ten messages in an ordered POP consumer until it has seen all messages. The model brokers have no ordered POP.
+/// Runs batches of up to ten messages in an ordered POP consumer until it has seen all messages. The model
+/// brokers have no ordered POP.
 async fn pop_batches<F: Future<Output = Result<(), HandlerError>> + Send + 'static>(
     (queues, total): (u32, usize),
     handler: impl Fn(&[ReceivedMessage]) -> F + Send + 'static,

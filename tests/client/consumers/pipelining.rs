@@ -1,4 +1,5 @@
-//! How many pulls of a queue are in flight, at a broker that is 10 ms away. Time is paused, so it counts round trips.
+//! How many pulls of a queue are in flight, at a broker that is 10 ms away. Time is paused, so it counts
+//! round trips.
 
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ fn member(host: &Host) -> GroupConsumerBuilder {
     host.member().start(QueuePosition::Earliest)
 }
 
-/// Receives and acks the messages with these offsets, with a `pause` after each. Returns the time from the first to the last.
+/// Receives and acks the messages with these offsets, with a `pause` after each. Returns the time from the
+/// first to the last.
 async fn consume(
     consumer: &impl MessageConsumer,
     offsets: std::ops::Range<i64>,

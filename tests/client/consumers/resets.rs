@@ -26,7 +26,8 @@ use crate::{
 pub(super) struct Processed(Arc<Mutex<Vec<i64>>>);
 
 impl Processed {
-    /// Lets a member, or else a pull consumer, process one message after the other in a task, each for `work`.
+    /// Lets a member, or else a pull consumer, process one message after the other in a task, each for
+    /// `work`.
     pub(super) async fn by(host: &Host, is_member: bool, work: Duration) -> Self {
         Self::at(QueuePosition::Earliest, host, is_member, work).await
     }
@@ -75,7 +76,8 @@ fn cluster(messages: usize) -> Cluster {
     cluster
 }
 
-/// The broker keeps the last commit from before the outage, during which the consumer attempts over a thousand more commits.
+/// The broker keeps the last commit from before the outage, during which the consumer attempts over a
+/// thousand more commits.
 #[tokio::test(start_paused = true)]
 async fn a_restart_of_the_broker_is_no_reset_however_long_it_takes() {
     for (is_member, work, outage) in sweep::cases([(true, 100, 84), (false, 100, 84), (false, 1_500, 1_400)])
@@ -136,7 +138,8 @@ async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
     }
 }
 
-/// The broker reports the reset to a pull whose connection has closed, or forgets it in a restart. Only the stored offset reveals the reset.
+/// The broker reports the reset to a pull whose connection has closed, or forgets it in a restart. Only the
+/// stored offset reveals the reset.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn a_reset_that_no_pull_of_a_running_consumer_is_told_gets_a_warning() {
@@ -178,7 +181,8 @@ async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
     }
 }
 
-/// Such an offset can come from a reset that a previous owner's pull consumed, a late commit, or another consumer's start position.
+/// Such an offset can come from a reset that a previous owner's pull consumed, a late commit, or another
+/// consumer's start position.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn a_stored_offset_below_the_start_is_followed_for_one_hold_time() {
@@ -216,7 +220,8 @@ async fn a_later_stored_offset_skips_nothing_and_gets_a_warning() {
     }
 }
 
-/// Version 4 sends a reset to the members, and the operator's tool also commits it. A member can see either of them first.
+/// Version 4 sends a reset to the members, and the operator's tool also commits it. A member can see either
+/// of them first.
 #[tokio::test(start_paused = true)]
 async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
     const VERSION_4_9_7: i16 = 407;
@@ -242,7 +247,8 @@ async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
     }
 }
 
-/// A pull consumer that has begun at offset 20 and acked that message. It has not committed yet, and the broker holds its pull.
+/// A pull consumer that has begun at offset 20 and acked that message. It has not committed yet, and the
+/// broker holds its pull.
 async fn with_one_ack() -> (Cluster, Host, PullConsumer) {
     let cluster = cluster(30);
     cluster.brokers().queue(&queue(0)).committed = Some(20);
@@ -254,10 +260,12 @@ async fn with_one_ack() -> (Cluster, Host, PullConsumer) {
     (cluster, host, consumer)
 }
 
-/// A pull consumer with an uncommitted offset, at a broker with a reset to offset 5 that no pull has reported.
+/// A pull consumer with an uncommitted offset, at a broker with a reset to offset 5 that no pull has
+/// reported.
 async fn with_unnoticed_reset() -> (Cluster, PullConsumer) {
     let (cluster, _, consumer) = with_one_ack().await;
-    // For 35 s after its start, a consumer reads the stored offset before each commit, and would find the reset there.
+    // For 35 s after its start, a consumer reads the stored offset before each commit, and would find the
+    // reset there.
     sleep(52 * SECOND).await;
     receive(&consumer).await.ack();
     cluster.brokers().store_reset(&queue(0), 5);
@@ -305,7 +313,8 @@ async fn the_offset_of_a_failed_commit_is_unexpected_only_if_the_broker_has_refu
     }
 }
 
-/// The broker loses its last commits and its locks. A Java member is back first, begins at the saved offset, and commits.
+/// The broker loses its last commits and its locks. A Java member is back first, begins at the saved offset,
+/// and commits.
 #[tokio::test(start_paused = true)]
 async fn a_commit_of_another_member_after_a_crash_of_the_broker_is_no_reset() {
     let cluster = cluster(600);

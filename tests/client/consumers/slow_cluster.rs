@@ -1,4 +1,5 @@
-//! Consumers at a cluster that responds to everything, but slowly, because it is busy or distant, or the link is saturated.
+//! Consumers at a cluster that responds to everything, but slowly, because it is busy or distant, or the link
+//! is saturated.
 
 use std::{
     collections::BTreeSet,
@@ -146,7 +147,8 @@ async fn a_pop_consumer_stores_one_copy_of_a_failed_message_at_slow_brokers() {
     assert_one_copy_each(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
 }
 
-/// The model broker does not report a group's pull position, which costs a POP consumer three of these round trips.
+/// The model broker does not report a group's pull position, which costs a POP consumer three of these round
+/// trips.
 async fn assert_new_group_starts<C: MessageConsumer>(build: fn(&Client) -> C) {
     for round_trip in [500, 700, 2_500, 4_000].map(Duration::from_millis) {
         let cluster = Cluster::with(8, 3);

@@ -62,7 +62,8 @@ impl Either {
     }
 }
 
-/// A broker that replies to requests for messages with `failure` for `seconds`, and then delivers one message.
+/// A broker that replies to requests for messages with `failure` for `seconds`, and then delivers one
+/// message.
 fn failing(network: &Network, address: &str, failure: Reply, seconds: u32) -> Scripted {
     let (until, delivered) = (Instant::now() + seconds * SECOND, std::sync::OnceLock::new());
     network.peer(address, move |request, _| match request.code().0 {

@@ -17,7 +17,8 @@ fn two_brokers() -> Cluster {
     cluster
 }
 
-/// A pull consumer that has acked the three messages and committed none, and whose route has lost broker a since.
+/// A pull consumer that has acked the three messages and committed none, and whose route has lost broker a
+/// since.
 async fn pull_consumer_without_route(cluster: &Cluster, host: &Host) -> AnyConsumer {
     let builder = host.client().build().expect("valid settings").pull_consumer(GROUP, "orders");
     let consumer =

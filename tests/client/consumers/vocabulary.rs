@@ -123,7 +123,8 @@ fn run<F: Future<Output = Result<(), HandlerError>> + Send + 'static>(
     (tokio::spawn(async move { consumer.run(count(4), handler).await.expect("no broker refuses") }), seen)
 }
 
-/// Receives and acks until nothing has arrived for 100 s, which is longer than an invisible time. Returns the sorted numbers of the messages.
+/// Receives and acks until nothing has arrived for 100 s, which is longer than an invisible time. Returns the
+/// sorted numbers of the messages.
 pub(crate) async fn ack_rest(consumer: &impl MessageConsumer) -> Vec<usize> {
     let mut numbers = Vec::new();
     while let Ok(delivery) = timeout(100 * SECOND, consumer.receive()).await {

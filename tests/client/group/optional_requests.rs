@@ -1,4 +1,5 @@
-//! The requests of a member that Java's push consumer does not make. A hosted service or access control may not serve them.
+//! The requests of a member that Java's push consumer does not make. A hosted service or access control may
+//! not serve them.
 //!
 //! The settings of the group are only read for a send-back: see `consumers/failed_messages.rs`.
 
@@ -45,7 +46,8 @@ table! {
     request_mode: ASSIGNMENT,
 }
 
-/// A member whose `code` requests suffer `fault` takes queues over from healthy members, and hands queues over to them.
+/// A member whose `code` requests suffer `fault` takes queues over from healthy members, and hands queues
+/// over to them.
 async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     let log = LogSink::install();
     let cluster = Cluster::with(2, 0);
@@ -67,7 +69,8 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     assert_eq!(cluster.brokers().violations, [""; 0]);
 
     assert!(!host.seen(code).is_empty());
-    // The test causes the first warning itself. The second comes from a healthy member that waits for an unlock.
+    // The test causes the first warning itself. The second comes from a healthy member that waits for an
+    // unlock.
     let expected = ["the handler has failed", "another member has not released a queue"];
     let mut warnings = log.lines();
     warnings
@@ -95,7 +98,8 @@ fn connection_of(cluster: &Cluster, member: &GroupConsumer) -> usize {
     brokers.member_connections()[index]
 }
 
-/// Sends a message to each queue, and waits until the messages and their retries are committed. Then lets a minute pass.
+/// Sends a message to each queue, and waits until the messages and their retries are committed. Then lets a
+/// minute pass.
 async fn assert_all_is_processed(cluster: &Cluster, members: &[&GroupConsumer]) {
     (0..2).for_each(|id| cluster.fill(&queue(id), 1));
     let is_committed =

@@ -116,7 +116,8 @@ async fn a_member_that_returns_without_a_notice_is_not_taken_for_dead() {
         let begun = receive(&returning).await;
         hosts[0].cut();
         sleep(MS).await;
-        // The other member has read a list that lacks this member. It rebalances again in 2 s, or 4 s after a reconnect.
+        // The other member has read a list that lacks this member. It rebalances again in 2 s, or 4 s after a
+        // reconnect.
         cluster.brokers().loses_notices = true;
         if both_reconnect {
             hosts[1].cut();
@@ -371,7 +372,8 @@ async fn a_member_waits_for_an_owner_that_does_not_know_of_new_queues_yet() {
     assert!(!owned(&members[late]).contains(&1) && !logged(&log, "has not released a queue"));
 }
 
-/// Work on a message from `receive` cannot be cancelled, and an ordered queue's next owner must not start while it continues.
+/// Work on a message from `receive` cannot be cancelled, and an ordered queue's next owner must not start
+/// while it continues.
 #[tokio::test(start_paused = true)]
 async fn an_ordered_member_leaves_the_lock_of_a_message_in_progress_to_expire() {
     for order in Order::ALL {

@@ -13,7 +13,8 @@ use crate::{
     support::group_network::{Cluster, started},
 };
 
-/// An idle member releases its queues as soon as it sees the first step of the close. No hook runs between the steps, so hitting the race takes many rounds.
+/// An idle member releases its queues as soon as it sees the first step of the close. No hook runs between
+/// the steps, so hitting the race takes many rounds.
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn queues_that_are_released_while_another_thread_closes_the_member_count_as_committed() {
@@ -38,7 +39,8 @@ async fn queues_that_are_released_while_another_thread_closes_the_member_count_a
     );
 }
 
-/// Closes `consumer` while another thread reads its assignment, which makes the close wait for a lock or for a processor.
+/// Closes `consumer` while another thread reads its assignment, which makes the close wait for a lock or for
+/// a processor.
 fn close_while_watched(consumer: &GroupConsumer) {
     let (is_watched, is_closed) = (AtomicBool::new(false), AtomicBool::new(false));
     thread::scope(|scope| {

@@ -29,7 +29,8 @@ fn a_full_window_of_batches_takes_no_more_memory_than_its_limit_and_one_response
     }
 }
 
-/// Receives one message and no other, and then acks a message of another group ten thousand times. Returns what the application keeps.
+/// Receives one message and no other, and then acks a message of another group ten thousand times. Returns
+/// what the application keeps.
 async fn fill(max_buffered: usize) -> (Cluster, PopConsumer, Delivery) {
     let cluster = Cluster::new(|request, _| match request.field("consumerGroup").as_deref() {
         Some("idle") => Reply::Popped(Duration::ZERO, BATCH),

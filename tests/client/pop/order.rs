@@ -171,7 +171,8 @@ async fn a_request_for_ordered_messages_without_its_response_is_repeated_with_it
 
 #[tokio::test(start_paused = true)]
 async fn the_next_message_of_a_queue_is_requested_when_the_previous_one_is_settled_or_expired() {
-    // During a retry delay, the queue is polled every 3 s so that a reset can apply. The broker keeps the queue blocked.
+    // During a retry delay, the queue is polled every 3 s so that a reset can apply. The broker keeps the
+    // queue blocked.
     let cluster = Cluster::new(first_queue(|request| {
         let offset = [0, 1, 8, 9].iter().position(|number| *number == request)?;
         Some(Reply::Popped(Duration::ZERO, Popped::singles(offset as i64, 1)))

@@ -20,8 +20,8 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Broker a, which delivers as many messages as are requested, up to 8. The first `small` responses have short messages, the others have
-/// messages of 300,000 bytes. The client accepts frames of up to 1 MiB.
+/// Broker a, which delivers as many messages as are requested, up to 8. The first `small` responses have
+/// short messages, the others have messages of 300,000 bytes. The client accepts frames of up to 1 MiB.
 fn broker_of_long_messages(small: usize) -> (Scripted, PopConsumer) {
     let network = Network::default();
     network.name_server(ONE_BROKER);

@@ -1,4 +1,5 @@
-//! Scenarios that run against both the embedded broker and the real broker. Both test suites include this file.
+//! Scenarios that run against both the embedded broker and the real broker. Both test suites include this
+//! file.
 
 use std::{
     collections::BTreeSet,

@@ -15,7 +15,8 @@ use tracing::Level;
 
 use crate::support::network::{MS, Network, ONE_BROKER, Reply, TWO_BROKERS, answer};
 
-/// The lines logged at `warn` and above during `work`, except those about broker health, which `incidents` tests.
+/// The lines logged at `warn` and above during `work`, except those about broker health, which `incidents`
+/// tests.
 async fn lines_of(work: impl Future<Output = ()>) -> Vec<LogLine> {
     let sink = LogSink::install();
     work.await;

@@ -14,8 +14,8 @@ const LIMIT: Duration = Duration::from_millis(200);
 /// The handle of a message of broker `a`.
 const RECALL_HANDLE: &str = "djEgb3JkZXJzIGEgMSAwQQ==";
 
-/// Each operation of a producer that can wait, with whether it succeeds. Each has a producer of its own, so that none uses the route or the
-/// connection of another one.
+/// Each operation of a producer that can wait, with whether it succeeds. Each has a producer of its own, so
+/// that none uses the route or the connection of another one.
 fn operations(settings: impl Fn() -> ProducerBuilder) -> [(&'static str, BoxFuture<'static, bool>); 11] {
     let new = || settings().build().expect("valid settings");
     let [start, send, by_key, oneway, batch, batches, half, request, recall, resolve] =

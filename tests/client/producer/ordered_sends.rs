@@ -1,4 +1,5 @@
-//! Submitted messages: their order, and what follows a failure. The body of a message is its key, one letter, and its number.
+//! Submitted messages: their order, and what follows a failure. The body of a message is its key, one letter,
+//! and its number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -331,7 +332,8 @@ fn faulty_broker(rng: Rng, store: Store) -> Network {
     broker(script).0
 }
 
-/// Submits 20 messages with `key`, resubmitting from each failed message onwards. Returns how often each was, or may have been, stored.
+/// Submits 20 messages with `key`, resubmitting from each failed message onwards. Returns how often each was,
+/// or may have been, stored.
 async fn publish(producer: &Producer, key: char, mut rng: Rng, codes: &Mutex<BTreeSet<&str>>) -> [usize; 20] {
     let (mut next, mut copies) = (0, [0; 20]);
     while next < copies.len() {

@@ -1,4 +1,5 @@
-//! Sends through Apache's proxy, which has several brokers at one address and enforces the message types of topics.
+//! Sends through Apache's proxy, which has several brokers at one address and enforces the message types of
+//! topics.
 
 use std::{
     sync::{Arc, Mutex},

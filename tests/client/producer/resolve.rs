@@ -18,8 +18,8 @@ use crate::support::network::{
 const NOT_FOUND: Reply = answer(22, "can not find message, maybe time range not correct");
 const FOUND: Reply = Reply::Record(None);
 
-/// A broker at `address` that does not respond to sends in time. Each query gets the next of `queries`; the last one is
-/// repeated.
+/// A broker at `address` that does not respond to sends in time. Each query gets the next of `queries`; the
+/// last one is repeated.
 fn broker<const N: usize>(network: &Network, address: &str, queries: [Reply; N]) -> Scripted {
     network.peer(address, move |request: &Command, number| match request.code() {
         Code(SEND) => Reply::Silence,
@@ -349,8 +349,8 @@ async fn a_query_is_admitted_beside_sends_that_fill_the_client_and_fails_none_of
         _ => FOUND,
     });
     let mut config = TransportConfig::default();
-    // Enough for two sends, each with its frame and a body of 2,000 bytes kept for retries, but not for a query as
-    // well.
+    // Enough for two sends, each with its frame and a body of 2,000 bytes kept for retries, but not for a
+    // query as well.
     config.client_limit.bytes = 10_500;
     let producer = network.producer().timeout(200 * MS).transport(config).build().unwrap();
     let error = producer.send(message()).await.expect_err("the first is not answered");

@@ -55,7 +55,8 @@ fn the_next_use_restarts_every_background_task_after_the_end_of_its_runtime() {
             producer.send(message()).await.expect("it is stored");
             sleep(MS).await;
             assert_eq!((broker.connections().0, names.count(ROUTE)), (before.0 + 1, before.1 + 1));
-            // The keeper removes a tombstone at the end of its window. Heartbeats and regular lookups continue.
+            // The keeper removes a tombstone at the end of its window. Heartbeats and regular lookups
+            // continue.
             let (beats, lookups) = (broker.count(HEARTBEAT), names.count(ROUTE));
             producer.send(message()).await.expect_err("nobody answers it");
             let tombstones = || producer.usage().peers.iter().map(|peer| peer.tombstones).sum::<u64>();
@@ -156,7 +157,8 @@ fn a_submitted_message_that_was_in_flight_when_its_runtime_ended_stays_unknown()
     assert_eq!((error.code_id(), error.certainty()), ("RMQ-C08", Certainty::Unknown));
 }
 
-/// Without optimisation, a future is copied to the stack of each function that passes it on. Threads have 2 MiB by default.
+/// Without optimisation, a future is copied to the stack of each function that passes it on. Threads have
+/// 2 MiB by default.
 #[test]
 fn the_first_use_of_each_role_fits_into_a_quarter_of_a_stack() {
     async fn use_all() {

@@ -151,7 +151,8 @@ async fn a_message_waits_for_only_one_request_of_its_queue() {
     assert_eq!(Vec::from_iter(outcomes), [900, 1_800, 1_800, 1_800]);
 }
 
-/// Paused time does not advance while a task computes, so a spinning caller is detected by counting its polls.
+/// Paused time does not advance while a task computes, so a spinning caller is detected by counting its
+/// polls.
 #[tokio::test(start_paused = true)]
 async fn a_caller_waits_for_room_while_an_old_route_cannot_be_renewed() {
     for keys in [0, 1] {

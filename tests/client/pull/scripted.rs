@@ -45,7 +45,8 @@ fn suggesting(reply: Reply, suggested: i64) -> Reply {
     }
 }
 
-/// A broker that responds to pulls with `pulls`. The group's committed offset is `committed`, and commits succeed.
+/// A broker that responds to pulls with `pulls`. The group's committed offset is `committed`, and commits
+/// succeed.
 pub(crate) fn broker(
     network: &Network,
     address: &str,

@@ -48,7 +48,8 @@ fn act() -> impl Strategy<Value = Act> {
 #[derive(Clone, Debug)]
 struct Application {
     window: usize,
-    /// Pairs of a receive timeout and a processing time, in milliseconds. The application cycles through them.
+    /// Pairs of a receive timeout and a processing time, in milliseconds. The application cycles through
+    /// them.
     patience: Vec<(u64, u64)>,
     /// When and how the application stops the consumer.
     end: (Duration, End),
@@ -103,7 +104,8 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// The number of messages that the client has requested or buffered at `now`. A response sent in this millisecond may still be in transit.
+    /// The number of messages that the client has requested or buffered at `now`. A response sent in this
+    /// millisecond may still be in transit.
     fn taken(&self, now: Instant) -> usize {
         // Messages that were lost with their connection would otherwise count as buffered forever.
         let arrived = self.polls.iter().filter(|poll| !poll.may_be_lost);
@@ -155,7 +157,8 @@ impl Ledger {
         };
         let requested = usize::try_from(requested).expect("a positive number");
         let taken = self.taken(now);
-        // If the buffer has fewer slots than there are brokers, the other broker may hold a request for one extra message.
+        // If the buffer has fewer slots than there are brokers, the other broker may hold a request for one
+        // extra message.
         if requested + taken > window + usize::from(window < 2) {
             self.excess.push(format!("{requested} requested in addition to {taken}"));
         }
@@ -275,7 +278,8 @@ async fn run(application: Application, acts: Vec<Act>) -> Result<(), TestCaseErr
     check_records(&ledger, &brokers, has_cuts)
 }
 
-/// Checks that each delivered record was acked if the application received all its messages, and was returned otherwise. A batch record is always acked, and its undelivered messages are copied.
+/// Checks that each delivered record was acked if the application received all its messages, and was returned
+/// otherwise. A batch record is always acked, and its undelivered messages are copied.
 fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Result<(), TestCaseError> {
     let settled = |code| -> Vec<i64> {
         let requests = brokers.iter().flat_map(|broker| broker.seen(code));

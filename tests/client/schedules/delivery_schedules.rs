@@ -1,8 +1,13 @@
-//! A deterministic simulation of clients, brokers and operators in paused time. `docs/maintainers/simulation.md` defines the invariants and bounds that every schedule must satisfy.
+//! A deterministic simulation of clients, brokers and operators in paused time.
+//! `docs/maintainers/simulation.md` defines the invariants and bounds that every schedule must satisfy.
 //!
-//! A seed generates the steps of a [`schedule`]. The [`simulation`] applies them to the broker model and to each [`process`]. A process's [`producers`], and the [`application`] behind its [`consumers`], report what they observe to the invariant checker in [`judge`].
+//! A seed generates the steps of a [`schedule`]. The [`simulation`] applies them to the broker model and to
+//! each [`process`]. A process's [`producers`], and the [`application`] behind its [`consumers`], report what
+//! they observe to the invariant checker in [`judge`].
 //!
-//! A seed always produces the same [`history`], and a failure prints the command to [`replay`] it. Set `SEEDS=17` or `SEEDS=0..500` to choose the seeds of the random schedules, and `HOURS` to choose a service's simulated running time.
+//! A seed always produces the same [`history`], and a failure prints the command to [`replay`] it. Set
+//! `SEEDS=17` or `SEEDS=0..500` to choose the seeds of the random schedules, and `HOURS` to choose a
+//! service's simulated running time.
 
 mod application;
 mod consumers;
@@ -87,7 +92,8 @@ fn pop_consumers_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pop);
 }
 
-/// Omits resets and elections, because those steps assume that offsets are kept at the brokers as unordered consumers keep them.
+/// Omits resets and elections, because those steps assume that offsets are kept at the brokers as unordered
+/// consumers keep them.
 fn check_seeds_without_operators(kind: Kind) {
     check(seeds(SCHEDULES).map(|seed| {
         let mut hazards = Hazard::of(seed);
@@ -239,7 +245,8 @@ fn the_judge_finds_planted_faults_in_each_kind_of_consumer() {
         (Defect::OneHandler, Step::Hang, Violation::HeldUp),
         (Defect::SharedHandlers, Step::Neighbour, Violation::Neighbour),
     ] {
-        // A pull consumer creates no dead letters, and an ordered queue legitimately waits for a hung handler.
+        // A pull consumer creates no dead letters, and an ordered queue legitimately waits for a hung
+        // handler.
         let is_possible = |kind: &Kind| {
             !matches!(
                 (defect, kind),
@@ -367,7 +374,8 @@ fn the_locks_of_an_ordered_member_make_no_dead_letter_in_any_schedule() {
     }));
 }
 
-/// Provokes a duplicate: broker a discards commits, and the members hand over their queues just after `fault`.
+/// Provokes a duplicate: broker a discards commits, and the members hand over their queues just after
+/// `fault`.
 fn planted_duplicate_after(fault: ServiceStep) -> (Schedule, Outcome) {
     let steps = [
         Step::Send(40),
@@ -414,7 +422,8 @@ fn a_failure_has_its_command_and_the_history_of_its_message() {
     );
 }
 
-/// The second member never saw the crashed member, so it cannot break that member's locks. They expire after a minute.
+/// The second member never saw the crashed member, so it cannot break that member's locks. They expire after
+/// a minute.
 #[test]
 fn a_hand_over_soon_after_the_locks_of_a_crashed_member_have_expired_repeats_nothing() {
     check((57..66).map(|seconds| {
@@ -461,7 +470,8 @@ fn the_judge_finds_planted_faults_in_a_service() {
     assert_found_in_service(Defect::Polling, &[Step::Sleep(MINUTE)], Violation::Cost);
 }
 
-/// A census (a measurement of resource use) takes a simulated hour, so only schedules of a day or more include one.
+/// A census (a measurement of resource use) takes a simulated hour, so only schedules of a day or more
+/// include one.
 #[test]
 #[ignore = "slow: tests/week has it"]
 fn the_census_finds_a_planted_leak_in_a_service() {

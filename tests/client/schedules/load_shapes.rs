@@ -1,6 +1,8 @@
-//! The benchmark grid's workloads, in paused time. Code takes no simulated time, so the bounds are on request counts and round trips.
+//! The benchmark grid's workloads, in paused time. Code takes no simulated time, so the bounds are on request
+//! counts and round trips.
 //!
-//! The bounds are the grid's thresholds, relative to the design of Java's push consumer, which keeps one pull of 32 messages in flight per queue and commits each queue every 5 s.
+//! The bounds are the grid's thresholds, relative to the design of Java's push consumer, which keeps one pull
+//! of 32 messages in flight per queue and commits each queue every 5 s.
 
 mod cell;
 
@@ -74,7 +76,8 @@ async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, true).await;
 }
 
-/// A queue checks for a recreated topic only after it has received a message, so the first seconds do not show that cost.
+/// A queue checks for a recreated topic only after it has received a message, so the first seconds do not
+/// show that cost.
 #[tokio::test(start_paused = true)]
 async fn lasting_traffic_in_a_new_topic_needs_few_requests_beside_pulls_and_commits() {
     let running = Cell::new(Kind::Group, 64).start().await;
@@ -166,7 +169,8 @@ async fn an_idle_broadcasting_member_reads_no_list_of_members() {
     assert_eq!([MEMBERS, CONNECTIONS, HEARTBEAT].map(|code| host.seen(code).len()), [0, 0, 2]);
 }
 
-/// Stores large messages in half of the queues at once, and then a message now and then in each of the others.
+/// Stores large messages in half of the queues at once, and then a message now and then in each of the
+/// others.
 async fn store_backlog_beside_quiet_queues(running: &Running) {
     (0..8).for_each(|queue| running.store(queue, 400));
     running.cluster.brokers().log.iter_mut().for_each(|record| record.body = body_of(4_096));
@@ -189,7 +193,8 @@ async fn no_queue_pauses_for_long_when_the_proxy_drops_responses() {
     assert!(logged(&log, "write.buffer.high.water.mark"));
 }
 
-/// Each proxy names itself in its routes, so a member that switched proxies would leave its group at the first one.
+/// Each proxy names itself in its routes, so a member that switched proxies would leave its group at the
+/// first one.
 #[tokio::test(start_paused = true)]
 async fn a_member_stays_with_its_proxy_when_others_join() {
     let cluster = Cluster::with(8, 0);

@@ -1,6 +1,10 @@
-//! One producer under an open-loop load, while its cluster is slow, overloaded or frozen, or its own process stalls.
+//! One producer under an open-loop load, while its cluster is slow, overloaded or frozen, or its own process
+//! stalls.
 //!
-//! A seed generates a [`schedule`] with one fault. The [`simulation`] runs the [`load`] and the broker model on two [`machines`]. The calls' results and the requests that the brokers received become [`records`], which the invariant checker in [`judge`] examines. `docs/maintainers/simulation.md` lists the rules. Set `SEEDS=17` or `SEEDS=0..500` to choose the seeds.
+//! A seed generates a [`schedule`] with one fault. The [`simulation`] runs the [`load`] and the broker model
+//! on two [`machines`]. The calls' results and the requests that the brokers received become [`records`],
+//! which the invariant checker in [`judge`] examines. `docs/maintainers/simulation.md` lists the rules. Set
+//! `SEEDS=17` or `SEEDS=0..500` to choose the seeds.
 
 mod judge;
 mod load;

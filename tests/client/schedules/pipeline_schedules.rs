@@ -1,4 +1,6 @@
-//! Pipelined pulls of one queue, while responses are short, overlap, arrive out of order or are lost, and while the queue is repositioned, paused or handed over. Each message must be delivered exactly once and in order. Set `SEEDS` to choose the seeds.
+//! Pipelined pulls of one queue, while responses are short, overlap, arrive out of order or are lost, and
+//! while the queue is repositioned, paused or handed over. Each message must be delivered exactly once and in
+//! order. Set `SEEDS` to choose the seeds.
 
 use std::{
     collections::BTreeSet,

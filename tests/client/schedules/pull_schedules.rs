@@ -83,7 +83,8 @@ fn visible_from(offset: i64) -> i64 {
     (offset..).find(|offset| is_visible(*offset)).expect("there are many")
 }
 
-/// Up to `records` visible records for `pull`. They are contiguous, because they stop before the next filtered message.
+/// Up to `records` visible records for `pull`. They are contiguous, because they stop before the next
+/// filtered message.
 fn visible(pull: &Command, records: i64) -> Pulled {
     let first = visible_from(number(pull, "queueOffset"));
     let records = (0..records).take_while(|record| is_visible(first + record)).count() as i64;
@@ -120,7 +121,8 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// The number of messages that the consumer has requested or buffered at `now`. A paused queue's messages count only up to its share of `window`, so that they cannot starve the other queues.
+    /// The number of messages that the consumer has requested or buffered at `now`. A paused queue's messages
+    /// count only up to its share of `window`, so that they cannot starve the other queues.
     fn taken(&self, now: Instant, window: usize) -> usize {
         let of_queue = |queue| {
             let (next, is_paused) =
@@ -148,7 +150,8 @@ impl Ledger {
         let poll_time = Duration::from_millis(field("suspendTimeoutMillis").cast_unsigned());
         let requested = usize::try_from(most).expect("a positive number");
         let taken = self.taken(now, window);
-        // If the buffer has fewer slots than there are queues, each other queue may have a long poll for one extra message.
+        // If the buffer has fewer slots than there are queues, each other queue may have a long poll for one
+        // extra message.
         let held = if window < QUEUES as usize { QUEUES as usize - 1 } else { 0 };
         if requested + taken > window + held {
             self.violations.push(format!("{requested} requested in addition to {taken}"));

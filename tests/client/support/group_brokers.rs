@@ -95,12 +95,14 @@ pub(crate) struct Brokers {
     pub(crate) violations: Vec<String>,
     /// Whether a commit may skip unfinished messages, as a group's first start or a reset does.
     pub(crate) allows_skips: bool,
-    /// Whether a group without an offset gets 0 only for a [young](Queue::is_young) queue, as in version 5. Otherwise it also gets 0 for an empty queue, as in version 4.
+    /// Whether a group without an offset gets 0 only for a [young](Queue::is_young) queue, as in version 5.
+    /// Otherwise it also gets 0 for an empty queue, as in version 4.
     pub(crate) names_zero_only_if_young: bool,
     pub(crate) responses: PullResponses,
     /// Whether pull responses include an `offsetDelta`, as they do for a static topic.
     pub(crate) has_static_topics: bool,
-    /// Whether masters suggest their replica to each pull, as they do for old messages with `slaveReadEnable`.
+    /// Whether masters suggest their replica to each pull, as they do for old messages with
+    /// `slaveReadEnable`.
     pub(crate) suggests_replicas: bool,
     /// Whether a replica corrects a pull below its first offset, as it does with `offsetCheckInSlave`.
     pub(crate) replicas_correct_offsets: bool,
@@ -151,11 +153,13 @@ pub(crate) enum PullResponses {
     Limited(usize),
     /// Up to 32 messages; one response in four is shorter.
     Short,
-    /// Up to 32 messages; one response in four is longer, as if it ended with a batch that is stored as one record.
+    /// Up to 32 messages; one response in four is longer, as if it ended with a batch that is stored as one
+    /// record.
     Long,
     /// Only the messages that [pass](Self::passes), within the next 100 offsets.
     Filtered,
-    /// With Apache's defaults: up to 32 messages or 256 KiB with the subscribed tag, within the next 800 offsets.
+    /// With Apache's defaults: up to 32 messages or 256 KiB with the subscribed tag, within the next 800
+    /// offsets.
     Apache,
 }
 
@@ -183,7 +187,8 @@ impl PullResponses {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
-    /// The message's number: the index of its first record, or the [`MESSAGE`] property of its send. Copies keep the original's number.
+    /// The message's number: the index of its first record, or the [`MESSAGE`] property of its send. Copies
+    /// keep the original's number.
     pub(crate) message: usize,
     pub(crate) queue: MessageQueue,
     pub(crate) key: String,
@@ -433,7 +438,8 @@ impl Brokers {
         is_named && text(request, "setZeroIfNotFound") != "false"
     }
 
-    /// The offset of the first message at or after a timestamp or, with the upper boundary, of the last message up to it.
+    /// The offset of the first message at or after a timestamp or, with the upper boundary, of the last
+    /// message up to it.
     fn search(&self, queue: &Queue, at_replica: bool, request: &Command) -> usize {
         let is_upper = text(request, "boundaryType").eq_ignore_ascii_case("upper");
         let time = number(request, "timestamp").saturating_add(is_upper.into());
@@ -506,7 +512,8 @@ impl Brokers {
         Response { header: Box::new(header(fields)), body: body.into(), ..status(code, remark) }
     }
 
-    /// Selects the `offsets` that a pull or POP response contains. Also returns the offset for the next request.
+    /// Selects the `offsets` that a pull or POP response contains. Also returns the offset for the next
+    /// request.
     fn select(&self, name: &MessageQueue, offsets: Range<usize>, request: &Command) -> (Vec<usize>, usize) {
         if self.responses != PullResponses::Apache {
             return (offsets.clone().collect(), offsets.end);

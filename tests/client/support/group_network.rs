@@ -74,7 +74,8 @@ pub(crate) struct Path {
     pub(crate) redirects: HashMap<&'static str, Option<&'static str>>,
     /// Whether the name server keeps returning the routes that it last gave this host.
     pub(crate) has_stale_routes: bool,
-    /// Whether the servers behave like Apache's proxy: routes are marked accordingly, and a connection drops other responses while it writes one larger than 64 KiB.
+    /// Whether the servers behave like Apache's proxy: routes are marked accordingly, and a connection drops
+    /// other responses while it writes one larger than 64 KiB.
     pub(crate) is_proxied: bool,
     /// The proxy was started with larger write buffers, and drops nothing.
     pub(crate) has_raised_marks: bool,
@@ -207,7 +208,8 @@ impl Cluster {
         }
     }
 
-    /// Holds a long poll until a message arrives or the poll expires, then processes it. Returns `None` if the server stops.
+    /// Holds a long poll until a message arrives or the poll expires, then processes it. Returns `None` if
+    /// the server stops.
     async fn hold_pull(self, caller: Caller, pull: Command, arrived: Arc<Notify>) -> Option<Response> {
         let poll_time = Duration::from_millis(number(&pull, "suspendTimeoutMillis").cast_unsigned());
         // The message may have arrived before this task began.
@@ -454,7 +456,8 @@ impl Connection {
             PULL => {
                 let hold = cluster.brokers().hold(&self.server, &request);
                 if let Some(arrived) = hold {
-                    // Spawn a task, because a broker processes a held pull even after its connection has closed.
+                    // Spawn a task, because a broker processes a held pull even after its connection has
+                    // closed.
                     let held = cluster.clone().hold_pull(caller.clone(), request, arrived);
                     return tokio::spawn(held).await.ok()?;
                 }

@@ -44,7 +44,8 @@ impl Link {
         }
     }
 
-    /// Gives each socket a buffer of `socket_bytes` instead of 1 MiB. With a small buffer, a saturated link blocks the client's writes.
+    /// Gives each socket a buffer of `socket_bytes` instead of 1 MiB. With a small buffer, a saturated link
+    /// blocks the client's writes.
     pub(crate) fn with_socket_buffer(self, socket_bytes: usize) -> Self {
         Self { socket_bytes, ..self }
     }
@@ -75,7 +76,8 @@ impl Link {
     ) -> io::Result<()> {
         let (sender, mut on_the_way) = mpsc::unbounded_channel();
         let read = async move {
-            // A chunk is taken from the socket before it is transmitted, so a large chunk would effectively enlarge a small buffer.
+            // A chunk is taken from the socket before it is transmitted, so a large chunk would effectively
+            // enlarge a small buffer.
             let mut buffer = vec![0; CHUNK_BYTES.min(self.socket_bytes.div_ceil(8))];
             while let Ok(read @ 1..) = from.read(&mut buffer).await {
                 let left_at = direction.transmit(read);

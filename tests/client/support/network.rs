@@ -57,7 +57,8 @@ impl Default for Network {
     }
 }
 
-/// Seeds the clients' jitter and initial queue choice, so that a test is reproducible. Further calls have no effect.
+/// Seeds the clients' jitter and initial queue choice, so that a test is reproducible. Further calls have no
+/// effect.
 pub(crate) fn seed_once() {
     thread_local!(static SEEDED: () = fastrand::seed(1));
     SEEDED.with(|()| ());
@@ -104,7 +105,8 @@ pub(crate) enum Reply {
     Answer(Duration, i32, &'static str),
     /// A response to a send after a delay, with a status: the message is in queue 1 at offset 42.
     Stored(Duration, i32),
-    /// A response to a query, with the record of the message with this unique key. Default: the requested one.
+    /// A response to a query, with the record of the message with this unique key. Default: the requested
+    /// one.
     Record(Option<&'static str>),
     /// A delayed response to an offset request, with this offset.
     Offset(Duration, i64),
@@ -129,7 +131,8 @@ pub(crate) enum Reply {
 }
 
 impl Network {
-    /// Adds a peer at `address` that replies as `script` says. Heartbeats and requests to unregister always succeed, and groups have no members.
+    /// Adds a peer at `address` that replies as `script` says. Heartbeats and requests to unregister always
+    /// succeed, and groups have no members.
     pub(crate) fn peer(
         &self,
         address: &str,
@@ -158,8 +161,8 @@ impl Network {
         (self.peer("ns:1", move |_, _| *lock(&names.0)), script)
     }
 
-    /// Adds the brokers a (`a:1`) and b (`b:1`). They share `replies`: each request gets the next one. The last one is
-    /// repeated.
+    /// Adds the brokers a (`a:1`) and b (`b:1`). They share `replies`: each request gets the next one. The
+    /// last one is repeated.
     pub(crate) fn brokers<const N: usize>(&self, replies: [Reply; N]) -> [Scripted; 2] {
         let asked = Arc::new(AtomicUsize::new(0));
         ["a:1", "b:1"].map(|address| {
@@ -173,7 +176,8 @@ impl Network {
         lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Blackhole);
     }
 
-    /// Adds an address that acts like a proxy without a backend: it accepts connections, and closes them as soon as they send data.
+    /// Adds an address that acts like a proxy without a backend: it accepts connections, and closes them as
+    /// soon as they send data.
     pub(crate) fn unserved(&self, address: &str) {
         lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Unserved);
     }

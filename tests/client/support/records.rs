@@ -98,7 +98,8 @@ impl Header for ChangedTime {
     }
 }
 
-/// Encodes a message in queue 3 of `orders`, stored at log offset 4096 of 10.0.0.1:10911 with the timestamp 1,700,000,000,005 ms.
+/// Encodes a message in queue 3 of `orders`, stored at log offset 4096 of 10.0.0.1:10911 with the timestamp
+/// 1,700,000,000,005 ms.
 pub(crate) fn record(queue_offset: i64, sys_flag: i32, body: &[u8], properties: &str) -> Vec<u8> {
     let place = Place { topic: "orders", queue: 3, queue_offset, log_offset: 4_096, retries: 0 };
     record_at(place, sys_flag, body, properties)

@@ -6,7 +6,8 @@ use rocketmq_transport::{Command, FrameError, FrameLimits, decode_frame, fuzz_br
 
 use crate::{assert_one_short_line, golden};
 
-/// The first four input bytes select the two limits, the chunk sizes and a repeat count. The rest is the stream.
+/// The first four input bytes select the two limits, the chunk sizes and a repeat count. The rest is the
+/// stream.
 pub fn check(input: &[u8]) {
     let &[frame, header, chunks, repeats, ref stream @ ..] = input else { return };
     let limits =

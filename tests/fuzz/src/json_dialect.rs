@@ -9,7 +9,8 @@ use crate::{
     reference_json::{MAX_DEPTH, Node},
 };
 
-/// Exactly the dialect is accepted. The result is standard JSON with the same content, and is copied only if it differs.
+/// Exactly the dialect is accepted. The result is standard JSON with the same content, and is copied only if
+/// it differs.
 pub fn check(input: &[u8]) {
     match (normalize_json(input), Node::parse(input).filter(|node| node.depth() <= MAX_DEPTH)) {
         (Ok(output), Some(before)) => {

@@ -1,4 +1,5 @@
-//! The fuzz targets that `tests/fuzz/run` runs. Each module has `check`, which panics on a finding, and `seeds`.
+//! The fuzz targets that `tests/fuzz/run` runs. Each module has `check`, which panics on a finding, and
+//! `seeds`.
 //!
 //! Private parsers are reached through the hidden `fuzz_bridge` module of each crate.
 

@@ -11,7 +11,8 @@ use rocketmq_client::{
 
 use crate::golden;
 
-/// An input that begins with an even byte, as frames do, is decompressed. Any other is the options and the content of frames.
+/// An input that begins with an even byte, as frames do, is decompressed. Any other is the options and the
+/// content of frames.
 pub fn check(input: &[u8]) {
     match *input {
         [options, block, ref body @ ..] if options % 2 == 1 => round_trip(options, block, body),

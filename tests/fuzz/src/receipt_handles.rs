@@ -5,8 +5,8 @@ use rocketmq_transport::{FieldError, HeaderEncoding};
 
 use crate::{assert_one_short_line, header::PlainHeader};
 
-/// The first line of the input is a handle, and the others are the fields of a response. Both survive their encoders, and an ack
-/// names exactly the offset of its message.
+/// The first line of the input is a handle, and the others are the fields of a response. Both survive their
+/// encoders, and an ack names exactly the offset of its message.
 pub fn check(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));

@@ -60,7 +60,8 @@ struct PlainMessage {
     properties: Vec<(String, String)>,
 }
 
-/// The records of a response or the entries of a batch, without their lengths. `None` stands for an unreadable rest.
+/// The records of a response or the entries of a batch, without their lengths. `None` stands for an
+/// unreadable rest.
 fn split(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         rest.first()?;

@@ -79,7 +79,8 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Reads an unpaired surrogate as U+FFFD. `serde_json` accepts it only in bytes, as three that begin with 0xED.
+/// Reads an unpaired surrogate as U+FFFD. `serde_json` accepts it only in bytes, as three that begin with
+/// 0xED.
 struct LossyString;
 
 impl serde::de::Visitor<'_> for LossyString {

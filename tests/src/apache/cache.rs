@@ -24,8 +24,8 @@ pub(crate) fn lock() -> Result<File, HarnessError> {
 
 /// Returns the folder with the output of `make` for `sources` and `version`.
 ///
-/// The folder is renamed when it is complete, and its name contains a digest of the sources, so an existing folder is
-/// complete and current.
+/// The folder is renamed when it is complete, and its name contains a digest of the sources, so an existing
+/// folder is complete and current.
 pub(crate) fn cached(
     version: &str,
     kind: &str,

@@ -32,7 +32,8 @@ pub struct ClusterSpec {
     pub name_servers: usize,
     /// The JVM options for the name servers.
     pub name_server_options: Vec<String>,
-    /// Whether the first name server has a controller, which elects a master among the brokers of each name. Version 4 has none.
+    /// Whether the first name server has a controller, which elects a master among the brokers of each name.
+    /// Version 4 has none.
     pub has_controller: bool,
     /// The brokers. Those with the same name are a master and its replicas.
     pub brokers: Vec<BrokerSpec>,
@@ -50,11 +51,11 @@ impl Default for ClusterSpec {
     }
 }
 
-/// Running name servers and brokers on loopback, with an empty store at the start. Version 4 also listens on all other
-/// addresses, which cannot be configured.
+/// Running name servers and brokers on loopback, with an empty store at the start. Version 4 also listens on
+/// all other addresses, which cannot be configured.
 ///
-/// Dropping the cluster kills its processes and removes their files. The processes are also killed when the process
-/// that holds the cluster ends in any way, so a cluster may be in a `static`.
+/// Dropping the cluster kills its processes and removes their files. The processes are also killed when the
+/// process that holds the cluster ends in any way, so a cluster may be in a `static`.
 #[derive(Debug)]
 pub struct Cluster {
     // The fields are dropped in this order: the folder must be the last one.
@@ -124,7 +125,8 @@ impl Cluster {
         self.brokers.iter().chain(&self.name_servers).map(Node::process_id).collect()
     }
 
-    /// Starts a client program with the first name server's address and `arguments`. Its output is kept in the cluster's subfolder `name`, so each program needs a unique name.
+    /// Starts a client program with the first name server's address and `arguments`. Its output is kept in
+    /// the cluster's subfolder `name`, so each program needs a unique name.
     ///
     /// # Errors
     ///
@@ -156,7 +158,8 @@ impl Cluster {
         Process::spawn(name, command, &folder)
     }
 
-    /// Creates or changes `topic` with `queues` queues on each broker, and waits until all name servers have that route.
+    /// Creates or changes `topic` with `queues` queues on each broker, and waits until all name servers have
+    /// that route.
     ///
     /// # Errors
     ///
@@ -174,7 +177,8 @@ impl Cluster {
         self.create_topic_with(topic, queues, "+queue.type=BatchCQ")
     }
 
-    /// Creates a compacted topic. Brokers deliver its messages from a separate log, with their positions in that log.
+    /// Creates a compacted topic. Brokers deliver its messages from a separate log, with their positions in
+    /// that log.
     ///
     /// # Errors
     ///
@@ -183,7 +187,8 @@ impl Cluster {
         self.create_topic_with(topic, queues, "+cleanup.policy=COMPACTION")
     }
 
-    /// Creates a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy enforces the type.
+    /// Creates a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy
+    /// enforces the type.
     ///
     /// # Errors
     ///
@@ -222,7 +227,8 @@ impl Cluster {
         })
     }
 
-    /// Creates a static topic whose `queues` queues are assigned round-robin to the brokers. `names` lists all broker names. Version 4 does not support that.
+    /// Creates a static topic whose `queues` queues are assigned round-robin to the brokers. `names` lists
+    /// all broker names. Version 4 does not support that.
     ///
     /// # Errors
     ///
@@ -263,7 +269,8 @@ impl Cluster {
         self.wait_for_route(topic, |_| true)
     }
 
-    /// Creates the consumer group `name` on each broker. A broker also does this when the first consumer connects.
+    /// Creates the consumer group `name` on each broker. A broker also does this when the first consumer
+    /// connects.
     ///
     /// # Errors
     ///
@@ -275,7 +282,8 @@ impl Cluster {
         })
     }
 
-    /// Resets the consumer group `name` to `offset` in a queue of `topic`, even while its consumers are running. Version 4 does not support that.
+    /// Resets the consumer group `name` to `offset` in a queue of `topic`, even while its consumers are
+    /// running. Version 4 does not support that.
     ///
     /// # Errors
     ///
@@ -308,7 +316,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until all brokers are registered at the same time. A broker whose registration timed out is missing until it registers again.
+    /// Waits until all brokers are registered at the same time. A broker whose registration timed out is
+    /// missing until it registers again.
     fn wait_for_registration(&self) -> Result<(), HarnessError> {
         let (name_servers, brokers) = (self.name_servers(), self.brokers());
         let registered =
@@ -329,8 +338,8 @@ impl Cluster {
         })
     }
 
-    /// Reads all messages of `topic` with Apache's Java consumer, in the order of brokers, queues and offsets,
-    /// including every message that was acknowledged before the call.
+    /// Reads all messages of `topic` with Apache's Java consumer, in the order of brokers, queues and
+    /// offsets, including every message that was acknowledged before the call.
     ///
     /// # Errors
     ///
@@ -340,7 +349,8 @@ impl Cluster {
         self.reader.dump(self.namesrv(), topic)
     }
 
-    /// A compact [`dump`](Self::dump) for large topics: one line `stored <id> <topic> <body length> <broker> <queue> <offset>` per message.
+    /// A compact [`dump`](Self::dump) for large topics: one line
+    /// `stored <id> <topic> <body length> <broker> <queue> <offset>` per message.
     ///
     /// # Errors
     ///
@@ -391,8 +401,8 @@ fn check_index(broker: SocketAddr) -> Result<(), String> {
     if info.contains(r#""dispatchBehindBytes":"0""#) { Ok(()) } else { Err(info) }
 }
 
-/// Checks that the broker is registered with all name servers. The error is the table of registered brokers, which is
-/// not valid JSON because it has numbers as keys.
+/// Checks that the broker is registered with all name servers. The error is the table of registered brokers,
+/// which is not valid JSON because it has numbers as keys.
 fn check_registered(name_servers: &[SocketAddr], broker: SocketAddr) -> Result<(), String> {
     name_servers.iter().try_for_each(|&name_server| {
         let table = text(rpc::call(name_server, GET_BROKER_CLUSTER_INFO, &[], ""))?;

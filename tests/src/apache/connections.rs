@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeSet, fs, net::SocketAddr};
 
-/// Returns the ports of the clients that have an established connection to `server`, which must run on this machine.
+/// Returns the ports of the clients that have an established connection to `server`, which must run on this
+/// machine.
 #[must_use]
 pub fn connections_to(server: SocketAddr) -> BTreeSet<u16> {
-    // Java uses IPv6 sockets for all addresses, if the system has them. Otherwise the second file does not exist.
+    // Java uses IPv6 sockets for all addresses, if the system has them. Otherwise the second file does not
+    // exist.
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
     let rows = tables.iter().flat_map(|table| table.lines());
     rows.filter_map(|row| {

@@ -52,7 +52,8 @@ impl Distribution {
     fn launch(&self, class: &str, home: &Path) -> Result<Vec<String>, HarnessError> {
         let machine = jvm::arguments(home, &self.class_path());
         let machine = machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?;
-        // Java's client handles broker-initiated requests with one thread per processor. With only two threads, races between those requests would stay hidden.
+        // Java's client handles broker-initiated requests with one thread per processor. With only two
+        // threads, races between those requests would stay hidden.
         Ok(["-Xmx256m", "-XX:ActiveProcessorCount=8"]
             .map(str::to_owned)
             .into_iter()
@@ -74,10 +75,11 @@ impl Distribution {
     }
 }
 
-/// Returns the `java` arguments that run the class in the file `source` with the jars of `version`. The class is named after the file, and may use the classes in the `shared` files.
+/// Returns the `java` arguments that run the class in the file `source` with the jars of `version`. The class
+/// is named after the file, and may use the classes in the `shared` files.
 ///
-/// Java runs with default settings, except that it logs nothing and keeps its files in `home`. Missing files are
-/// downloaded and compiled.
+/// Java runs with default settings, except that it logs nothing and keeps its files in `home`. Missing files
+/// are downloaded and compiled.
 ///
 /// # Errors
 ///
@@ -97,8 +99,8 @@ pub fn java_program(
     Ok(arguments)
 }
 
-/// Returns the arguments with which `java` runs the program `class` of `tests/java` with the jars of `version`, and keeps its files in
-/// `home`. Missing files are downloaded and compiled.
+/// Returns the arguments with which `java` runs the program `class` of `tests/java` with the jars of
+/// `version`, and keeps its files in `home`. Missing files are downloaded and compiled.
 ///
 /// # Errors
 ///
@@ -107,11 +109,13 @@ pub fn java_arguments(version: &str, class: &str, home: &Path) -> Result<Vec<Str
     Distribution::fetch(version)?.launch(class, home)
 }
 
-/// Runs the program `class` of `tests/java` with the jars of `version`, and returns its output. Missing files are downloaded and compiled.
+/// Runs the program `class` of `tests/java` with the jars of `version`, and returns its output. Missing files
+/// are downloaded and compiled.
 ///
 /// # Errors
 ///
-/// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than five minutes.
+/// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than five
+/// minutes.
 pub fn run_java(version: &str, class: &str, arguments: &[&str]) -> Result<String, HarnessError> {
     let folder = RunFolder::new()?;
     let java = Distribution::fetch(version)?.command(class, folder.path(), arguments)?;
@@ -119,7 +123,8 @@ pub fn run_java(version: &str, class: &str, arguments: &[&str]) -> Result<String
     Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
-/// The programs that run with the jars of `version`. They are compiled together, because the compiler takes seconds to start.
+/// The programs that run with the jars of `version`. They are compiled together, because the compiler takes
+/// seconds to start.
 fn programs(version: &str) -> impl Iterator<Item = &'static str> {
     let every_version = ["Dump", "Launch"].as_slice();
     let both = ["Allocations", "Clients", "MqAdmin", "PushConsumers", "RequestReply", "Requests"].as_slice();

@@ -52,7 +52,8 @@ pub struct Dumped {
     pub properties: BTreeMap<String, String>,
 }
 
-/// A `Dump.java` process. It starts on the first read and serves all later reads, including concurrent ones, because starting it takes longer than most reads.
+/// A `Dump.java` process. It starts on the first read and serves all later reads, including concurrent ones,
+/// because starting it takes longer than most reads.
 #[derive(Debug)]
 pub(crate) struct Reader {
     distribution: Distribution,

@@ -34,7 +34,8 @@ pub enum HarnessError {
         /// The last state.
         state: String,
     },
-    /// Every attempt to start a server failed for a normally transient reason, such as a port that another process has taken.
+    /// Every attempt to start a server failed for a normally transient reason, such as a port that another
+    /// process has taken.
     #[error("each of {starts} starts has failed; output of the last one:\n{output}")]
     NotStarted {
         /// The number of starts.

@@ -11,7 +11,8 @@ use super::{
     process::{run, watched},
 };
 
-/// Compiles the Go file `source` once, with the dependencies of the benchmark's Go client, and returns the executable.
+/// Compiles the Go file `source` once, with the dependencies of the benchmark's Go client, and returns the
+/// executable.
 ///
 /// # Errors
 ///

@@ -8,8 +8,8 @@ pub(crate) fn arguments(home: &Path, class_path: &str) -> io::Result<Vec<String>
     Ok(quick.chain(quiet(home, class_path)?).collect())
 }
 
-/// Arguments with which Java runs with default settings, but logs nothing and keeps its files in `home`. Writes the
-/// configuration of the logs there.
+/// Arguments with which Java runs with default settings, but logs nothing and keeps its files in `home`.
+/// Writes the configuration of the logs there.
 pub(crate) fn quiet(home: &Path, class_path: &str) -> io::Result<Vec<String>> {
     fs::create_dir_all(home.join("conf"))?;
     for quiet in [QUIET_BROKER, QUIET_NAME_SERVER] {

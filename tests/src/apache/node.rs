@@ -62,7 +62,9 @@ impl BrokerSpec {
         self
     }
 
-    /// Lets the broker's timers fire up to `slack` late. This saves CPU time: an idle broker handles several thousand timer events per second, which use up to a seventh of a core. In exchange, it indexes and delivers messages up to `slack` later.
+    /// Lets the broker's timers fire up to `slack` late. This saves CPU time: an idle broker handles several
+    /// thousand timer events per second, which use up to a seventh of a core. In exchange, it indexes and
+    /// delivers messages up to `slack` later.
     #[must_use]
     pub fn with_timer_slack(self, slack: Duration) -> Self {
         Self { timer_slack: slack, ..self }
@@ -74,13 +76,15 @@ impl BrokerSpec {
         self.with("popConsumerKVServiceInit", "true").with("popConsumerKVServiceEnable", "true")
     }
 
-    /// Makes the broker advertise the address of its [`Relay`](relay::Relay), so that all clients connect through the relay. The caller opens the relay. The harness's own requests bypass it.
+    /// Makes the broker advertise the address of its [`Relay`](relay::Relay), so that all clients connect
+    /// through the relay. The caller opens the relay. The harness's own requests bypass it.
     #[must_use]
     pub fn behind_relay(self) -> Self {
         self.with("brokerIP1", relay::IP.to_string())
     }
 
-    /// Runs this broker inside a local-mode proxy. Also returns the proxy's remoting address, which starts listening some time after the broker's.
+    /// Runs this broker inside a local-mode proxy. Also returns the proxy's remoting address, which starts
+    /// listening some time after the broker's.
     #[must_use]
     pub fn in_proxy(self) -> (Self, SocketAddr) {
         let address = (Ipv4Addr::LOCALHOST, free_port(Ipv4Addr::LOCALHOST)).into();
@@ -209,7 +213,8 @@ impl Node {
         Err(HarnessError::NotStarted { starts: MAX_STARTS, output: self.process.output() })
     }
 
-    /// Waits until `ready` succeeds. After one of the [`PASSING_FAILURES`], the node is started again on another port.
+    /// Waits until `ready` succeeds. After one of the [`PASSING_FAILURES`], the node is started again on
+    /// another port.
     pub(crate) fn wait_until_ready(
         mut self,
         ready: impl Fn(SocketAddr) -> Result<(), String>,
@@ -286,7 +291,8 @@ impl NodeConfig {
             .env("ROCKETMQ_HOME", &self.folder)
             .env("TIMER_SLACK_NS", self.timer_slack.as_nanos().to_string())
             .args(self.program.memory)
-            // By default a server generates a TLS key, which takes longer than the rest of its startup. Later options override this.
+            // By default a server generates a TLS key, which takes longer than the rest of its startup. Later
+            // options override this.
             .arg("-Dtls.server.mode=disabled")
             .args(machine)
             // Java takes the last value of an option, so these override the defaults of the tests.
@@ -361,7 +367,10 @@ pub(crate) fn controller_address(name_server: SocketAddr) -> SocketAddr {
     (name_server.ip(), name_server.port() + 1).into()
 }
 
-/// Returns a free port on `ip`. The other ports that a broker uses are also free: `port - 2` for its second listener, and `port + 1` for its replicas. The port is outside the ephemeral range, where an outgoing connection could take it while the broker is down. For the same reason, and because a broker binds its ports only seconds later, this process never returns a port twice.
+/// Returns a free port on `ip`. The other ports that a broker uses are also free: `port - 2` for its second
+/// listener, and `port + 1` for its replicas. The port is outside the ephemeral range, where an outgoing
+/// connection could take it while the broker is down. For the same reason, and because a broker binds its
+/// ports only seconds later, this process never returns a port twice.
 fn free_port(ip: Ipv4Addr) -> u16 {
     static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -417,16 +426,22 @@ const BROKER_SETTINGS: [(&str, &str); 11] = [
     ("mappedFileSizeConsumeQueue", "60000"),
     // The timer wheel's files would double the memory use.
     ("timerWheelEnable", "false"),
-    // If the timer wheel is enabled, an idle broker would scan all of it every second, which uses a fifth of a core.
+    // If the timer wheel is enabled, an idle broker would scan all of it every second, which uses a fifth of
+    // a core.
     ("timerFlushIntervalMs", "60000"),
-    // A slow machine must not trigger flow control: by default, a broker refuses requests that have waited for 200 ms to 5 s.
+    // A slow machine must not trigger flow control: by default, a broker refuses requests that have waited
+    // for 200 ms to 5 s.
     ("brokerFastFailureEnable", "false"),
     ("osPageCacheBusyTimeOutMills", "30000"),
-    // The default of version 5. Version 4 closes its connection after 6 s, and the name server then forgets the broker.
+    // The default of version 5. Version 4 closes its connection after 6 s, and the name server then forgets
+    // the broker.
     ("registerBrokerTimeoutMills", "24000"),
     // A thread of version 5 spins for this time after the start, by default 10 s.
     ("transactionMetricFlushInterval", "500"),
-    // In 5.5.0, a thread spins whenever the last commit or rollback is older than this interval. With the smallest batch size, the broker still records each decision at once, and so never checks a decided transaction. This does not suit a high transaction rate: the thread can miss a wake-up, and then sleeps for the whole interval.
+    // In 5.5.0, a thread spins whenever the last commit or rollback is older than this interval. With the
+    // smallest batch size, the broker still records each decision at once, and so never checks a decided
+    // transaction. This does not suit a high transaction rate: the thread can miss a wake-up, and then sleeps
+    // for the whole interval.
     ("transactionOpBatchInterval", "86400000"),
     ("transactionOpMsgMaxSize", "1"),
 ];
@@ -438,5 +453,6 @@ const PORTS: u16 = 20_000;
 
 const START_LIMIT: Duration = Duration::from_secs(300);
 const MAX_STARTS: u32 = 5;
-/// The output of transient startup failures: another process took a port, or a proxy's first requests exceeded their fixed 3 s timeout on a busy machine.
+/// The output of transient startup failures: another process took a port, or a proxy's first requests
+/// exceeded their fixed 3 s timeout on a busy machine.
 const PASSING_FAILURES: [&str; 2] = ["Address already in use", "create system broadcast topic"];

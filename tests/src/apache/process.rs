@@ -140,7 +140,8 @@ impl Process {
         String::from_utf8_lossy(&self.printed(STDERR)).into_owned()
     }
 
-    /// Appends a line to the file named by the program's `COMMANDS` environment variable. Standard input is reserved for the watcher.
+    /// Appends a line to the file named by the program's `COMMANDS` environment variable. Standard input is
+    /// reserved for the watcher.
     ///
     /// # Errors
     ///
@@ -153,7 +154,8 @@ impl Process {
         fs::read(self.folder.join(file)).unwrap_or_default()
     }
 
-    /// Sends a signal if the program is still running. After it has exited, its id may belong to another process.
+    /// Sends a signal if the program is still running. After it has exited, its id may belong to another
+    /// process.
     fn signal(&mut self, signal: &str) -> Result<(), HarnessError> {
         self.check_running()?;
         let mut kill = Command::new("sh");
@@ -192,8 +194,8 @@ impl Process {
         HarnessError::Ended { what: self.name.clone(), status, output: self.output() }
     }
 
-    /// Kills the program. The watcher is stopped before `wait` releases the process id, so that it cannot kill another
-    /// process with the same id.
+    /// Kills the program. The watcher is stopped before `wait` releases the process id, so that it cannot
+    /// kill another process with the same id.
     fn end(&mut self) -> io::Result<()> {
         self.child.kill()?;
         // The write fails if the watcher has already exited.
@@ -211,9 +213,9 @@ impl Drop for Process {
     }
 }
 
-/// A command that starts `program` through a shell with a watcher. The watcher reads standard input, and kills the
-/// program if the input ends without a line. The variable `TIMER_SLACK_NS` says how late the timers of the program may fire, where
-/// the system allows that.
+/// A command that starts `program` through a shell with a watcher. The watcher reads standard input, and
+/// kills the program if the input ends without a line. The variable `TIMER_SLACK_NS` says how late the timers
+/// of the program may fire, where the system allows that.
 pub(crate) fn watched(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", WATCH, "sh"]).arg(program);

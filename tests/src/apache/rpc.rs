@@ -62,8 +62,8 @@ fn exchange(peer: SocketAddr, header: &[u8], body: &[u8]) -> io::Result<Vec<u8>>
     Ok(response)
 }
 
-/// Splits a frame without its length into header and body. The first byte of the header length is the encoding, which
-/// is 0 for JSON.
+/// Splits a frame without its length into header and body. The first byte of the header length is the
+/// encoding, which is 0 for JSON.
 fn split(frame: &[u8]) -> io::Result<(&[u8], &[u8])> {
     let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
     let (length, rest) = frame.split_first_chunk().ok_or_else(cut)?;

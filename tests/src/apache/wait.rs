@@ -27,7 +27,8 @@ impl From<HarnessError> for CheckFailed {
     }
 }
 
-/// Blocks, calling `check` until it succeeds or `limit` has passed. An error from `check` describes the current state.
+/// Blocks, calling `check` until it succeeds or `limit` has passed. An error from `check` describes the
+/// current state.
 ///
 /// # Errors
 ///

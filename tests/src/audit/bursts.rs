@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{duplicates::Duplicate, timeline::SECOND};
 
-/// Returns one line per burst: duplicates with the same cause, members and queue that follow each other closely.
+/// Returns one line per burst: duplicates with the same cause, members and queue that follow each other
+/// closely.
 pub(super) fn list<'a>(duplicates: impl Iterator<Item = Duplicate<'a>>) -> String {
     let mut kinds = BTreeMap::<_, Vec<_>>::new();
     for duplicate in duplicates {

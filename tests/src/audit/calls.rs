@@ -1,4 +1,5 @@
-//! A message's stored copies, and its handler calls in one group. Times are microseconds since the Unix epoch.
+//! A message's stored copies, and its handler calls in one group. Times are microseconds since the Unix
+//! epoch.
 
 use std::sync::Arc;
 

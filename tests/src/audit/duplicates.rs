@@ -1,6 +1,8 @@
 //! Finds the cause of each duplicate: a second successful handler call for the same message and group.
 //!
-//! The evidence is which members made the two calls and when, which stored copy each call received, and what the [`Timeline`] records for that member, broker and queue. A fault explains only the messages that were handled just before or during it.
+//! The evidence is which members made the two calls and when, which stored copy each call received, and what
+//! the [`Timeline`] records for that member, broker and queue. A fault explains only the messages that were
+//! handled just before or during it.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +23,11 @@ pub(super) enum Cause {
     MemberKilled,
     /// The broker was killed before it had saved the commit or ack.
     BrokerKilled,
-    /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible time, or was killed before it had
-    /// saved that match.
+    /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible
+    /// time, or was killed before it had saved that match.
     AckOverlooked,
-    /// A cut or a freeze delayed an ack, the return of a failed message, or the commit of a queue that then changed owner.
+    /// A cut or a freeze delayed an ack, the return of a failed message, or the commit of a queue that then
+    /// changed owner.
     Unreachable,
     /// Java's member has taken the queue without waiting for the commit of the previous owner.
     TakenByJava,
@@ -79,7 +82,8 @@ impl<'a> MessageHistory<'a> {
         Duplicate { id: self.id, group: self.group, queue: self.queue(later), earlier, later, cause }
     }
 
-    /// The last call before `index` with the same copy and outcome. A call in the same ownership period takes precedence, because no hand-over can excuse that duplicate.
+    /// The last call before `index` with the same copy and outcome. A call in the same ownership period takes
+    /// precedence, because no hand-over can excuse that duplicate.
     fn previous_read(self, index: usize) -> Option<&'a Call> {
         let later = &self.calls[index];
         let reads = self.calls[..index]
@@ -108,7 +112,8 @@ impl<'a> MessageHistory<'a> {
             .or_else(|| self.calls[..index].iter().find_map(|it| self.ack_overlooked(it, later)))
     }
 
-    /// A broker's timer releases a POP's checkpoint record a second before its ack. After the broker was paused, the record can look overdue while the ack is still pending (`PopReviveService`).
+    /// A broker's timer releases a POP's checkpoint record a second before its ack. After the broker was
+    /// paused, the record can look overdue while the ack is still pending (`PopReviveService`).
     fn ack_overlooked(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let due = earlier.began + INVISIBLE;
         let has_fault = |kind: FaultKind, until: u64| {
@@ -116,13 +121,16 @@ impl<'a> MessageHistory<'a> {
             faults.any(|it| it.kind == kind && it.began <= later.began)
         };
         let matched = due + IN_FLIGHT;
-        // A broker that is killed before saving its progress matches the record and the ack again after its restart, when both are overdue.
+        // A broker that is killed before saving its progress matches the record and the ack again after its
+        // restart, when both are overdue.
         let is_explained = self.group == POP_GROUP
             && (has_fault(FaultKind::Frozen, matched) || has_fault(FaultKind::Killed, matched + SAVE));
         is_explained.then_some(Cause::AckOverlooked)
     }
 
-    /// A broker that is killed during a POP keeps its delivery record but loses the offset. After restarting, it delivers the message both from the topic and as a retry. That retry is recognisable because it comes too early to result from the other delivery.
+    /// A broker that is killed during a POP keeps its delivery record but loses the offset. After restarting,
+    /// it delivers the message both from the topic and as a retry. That retry is recognisable because it
+    /// comes too early to result from the other delivery.
     fn popped_at_kill(self, later: &Call) -> Option<Cause> {
         let first = &self.calls[0];
         let mut faults =
@@ -171,7 +179,8 @@ impl<'a> MessageHistory<'a> {
         }
     }
 
-    /// How long after `call` its commit or ack can reach the broker. A cut or a freeze in that time delays it until after the fault.
+    /// How long after `call` its commit or ack can reach the broker. A cut or a freeze in that time delays it
+    /// until after the fault.
     fn time_to_report(self, call: &Call) -> u64 {
         self.obstacles(call).map(|fault| fault.ended.saturating_sub(call.ended)).max().unwrap_or(0) + COMMIT
     }
@@ -180,7 +189,8 @@ impl<'a> MessageHistory<'a> {
         self.obstacles(earlier).any(|fault| fault.began <= later.began).then_some(Cause::Unreachable)
     }
 
-    /// The cuts and freezes between the member of `call` and its broker while the commit or ack was pending. Java's connections are never cut.
+    /// The cuts and freezes between the member of `call` and its broker while the commit or ack was pending.
+    /// Java's connections are never cut.
     fn obstacles(self, call: &Call) -> impl Iterator<Item = &'a Fault> {
         let time = call.began..=call.ended + COMMIT;
         let faults =
@@ -189,7 +199,8 @@ impl<'a> MessageHistory<'a> {
             .filter(|it| it.kind == FaultKind::Frozen || it.kind == FaultKind::Cut && !is_java(&call.member))
     }
 
-    /// A hand-over involving Java explains calls whose commit was still pending, and calls that both owners make until their assignments agree.
+    /// A hand-over involving Java explains calls whose commit was still pending, and calls that both owners
+    /// make until their assignments agree.
     fn handed_over(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let mut owners = [self.ownership(earlier)?, self.ownership(later)?];
         owners.sort_by_key(|ownership| ownership.began);
@@ -201,12 +212,14 @@ impl<'a> MessageHistory<'a> {
         } else if old != new && is_near && is_java(&old.member) {
             Some(Cause::TakenFromJava)
         } else {
-            // A Java member may have owned the queue in between, and committed the earlier offset at which it started.
+            // A Java member may have owned the queue in between, and committed the earlier offset at which it
+            // started.
             self.has_java_taken_between(earlier, later).then_some(Cause::TakenByJava)
         }
     }
 
-    /// Whether a Java member became a third owner before the commit of `earlier` was due, and did not give up the queue before that call.
+    /// Whether a Java member became a third owner before the commit of `earlier` was due, and did not give up
+    /// the queue before that call.
     fn has_java_taken_between(self, earlier: &Call, later: &Call) -> bool {
         let latest = later.began.min(earlier.ended + COMMIT);
         let of_calls = [self.ownership(earlier), self.ownership(later)];
@@ -233,7 +246,8 @@ impl<'a> MessageHistory<'a> {
         self.copies.iter().all(|copy| copy.place != call.place)
     }
 
-    /// The ownership period in which `call` was made. The nearest period is used, because members report their queues slightly late.
+    /// The ownership period in which `call` was made. The nearest period is used, because members report
+    /// their queues slightly late.
     fn ownership(self, call: &Call) -> Option<&'a Ownership> {
         let all = self.timeline.ownerships(self.group, &self.queue(call));
         let own = all.filter(|it| *it.member == *call.member && it.began <= call.began + IN_FLIGHT);
@@ -270,7 +284,8 @@ mod tests {
 
     /// The causes of the duplicates of `m`, which is stored at offset 5 of queue 0 at `x`.
     ///
-    /// Times are seconds and end with `s`. `<time> <member> handled <offset>` is short for a call, also with `failed`.
+    /// Times are seconds and end with `s`. `<time> <member> handled <offset>` is short for a call, also with
+    /// `failed`.
     fn causes(run: &str) -> Vec<Option<Cause>> {
         let mut ledger = Ledger::new(&[("t", ["g", POP_GROUP])], &["x", "y"]);
         let sent = if run.contains("sent") { "" } else { "sent m t 9 1 - at x 0 5;" };
@@ -290,7 +305,8 @@ mod tests {
         ledger.duplicates().map(|duplicate| duplicate.cause).collect()
     }
 
-    /// Asserts that `run` has one duplicate with `cause`, and that each of the text `changes` leaves that duplicate unexplained.
+    /// Asserts that `run` has one duplicate with `cause`, and that each of the text `changes` leaves that
+    /// duplicate unexplained.
     #[track_caller]
     fn assert_needs(cause: Cause, run: &str, changes: &[(&str, &str)]) {
         assert_eq!(causes(run), [Some(cause)]);

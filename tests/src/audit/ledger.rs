@@ -16,13 +16,16 @@ use super::{
 };
 use crate::member::MAX_ATTEMPTS;
 
-/// Collects each process's output lines in order. It accepts the lines of [members](crate::member), which are named `<group>.<process>`, and these:
+/// Collects each process's output lines in order. It accepts the lines of [members](crate::member), which are
+/// named `<group>.<process>`, and these:
 ///
-/// - `sent <id> <topic> <length> <most copies> <turn> <outcome>`, where the outcome is `at <broker> <queue> <offset>` or a certainty. The turn
-///   is `-`, or `<key>/<series>/<index>` for an ordered message. A series ends where the application resumes the key.
-///   The outcome of a transaction is `transaction <Commit or Rollback> <Ended, Dropped, Orphaned or Failed>`.
+/// - `sent <id> <topic> <length> <most copies> <turn> <outcome>`, where the outcome is
+///   `at <broker> <queue> <offset>` or a certainty. The turn is `-`, or `<key>/<series>/<index>` for an
+///   ordered message. A series ends where the application resumes the key. The outcome of a transaction is
+///   `transaction <Commit or Rollback> <Ended, Dropped, Orphaned or Failed>`.
 /// - `checked <id>`: a checker has found the decision
-/// - `answered <id> <broker> <queue> <offset>`: a broker received a commit in response to its check of the half message at that place
+/// - `answered <id> <broker> <queue> <offset>`: a broker received a commit in response to its check of the
+///   half message at that place
 /// - `asked <body> reply <body>`, or `asked <body> failed`
 /// - `fault <began> <ended> <kind> <target>`
 /// - `calm`: no operation in a later line may fail.
@@ -47,7 +50,8 @@ pub struct Ledger {
     brokers: &'static [&'static str],
     indices: HashMap<Box<str>, usize>,
     entries: Vec<Entry>,
-    /// The indices of stored messages that a group may still have to process, and of transactions that may still need a check.
+    /// The indices of stored messages that a group may still have to process, and of transactions that may
+    /// still need a check.
     open: Vec<usize>,
     timeline: Timeline,
     failed_requests: usize,
@@ -94,7 +98,8 @@ struct Turn {
 }
 
 impl Ledger {
-    /// Creates a ledger. Each topic has two groups, which must receive all its messages, and keyed messages in order.
+    /// Creates a ledger. Each topic has two groups, which must receive all its messages, and keyed messages
+    /// in order.
     #[must_use]
     pub fn new(
         topics: &'static [(&'static str, [&'static str; 2])],
@@ -152,7 +157,8 @@ impl Ledger {
         Some(())
     }
 
-    /// The number of stored messages that some group has neither handled nor failed on the last attempt, plus the transactions that are waiting for a check.
+    /// The number of stored messages that some group has neither handled nor failed on the last attempt, plus
+    /// the transactions that are waiting for a check.
     pub fn unfinished(&mut self) -> usize {
         self.open.retain(|&index| self.entries[index].is_unfinished());
         self.open.len()
@@ -460,8 +466,8 @@ fn check_handled_order(mut messages: Vec<Keyed<'_>>, groups: [&str; 2], findings
 mod tests {
     use super::{Finding::*, *};
 
-    /// A correct run: `a` has a late second copy, `b` is stored after its key was resumed, and `p` is a dead letter of `g`.
-    /// The transaction `k` is committed, and a checker rolls `r` back.
+    /// A correct run: `a` has a late second copy, `b` is stored after its key was resumed, and `p` is a dead
+    /// letter of `g`. The transaction `k` is committed, and a checker rolls `r` back.
     const RUN: &str = "\
         sent a t 9 2 7/0/0 at x 0 0; sent b t 9 1 7/0/1 Unknown; sent n t 9 0 7/0/2 NotSent; sent c t 9 1 7/1/0 at x 0 1
         sent p t 9 1 - at x 1 0; sent u t 9 1 - Unknown

@@ -45,7 +45,8 @@ pub(super) struct Ownership {
 }
 
 impl Timeline {
-    /// Parses `<began> <ended> <fault> <target>`. A process's exit must be recorded after all its ownership reports.
+    /// Parses `<began> <ended> <fault> <target>`. A process's exit must be recorded after all its ownership
+    /// reports.
     pub(super) fn record_fault(&mut self, words: &[&str]) -> Option<()> {
         let [began, ended, kind, target, ref details @ ..] = *words else { return None };
         let began = began.parse().ok()?;

@@ -1,7 +1,8 @@
 //! A consumer in a separate process, which a test can suspend and kill.
 //!
-//! The arguments are a name server, a consumer group, a topic and the invisible time in seconds. Each received message and each ack is a line
-//! on standard output. It begins with the time in microseconds since 1970.
+//! The arguments are a name server, a consumer group, a topic and the invisible time in seconds. Each
+//! received message and each ack is a line on standard output. It begins with the time in microseconds
+//! since 1970.
 //!
 //! With a name server, a consumer group, `--member`, a mode and a name, it is a [`member`].
 

@@ -16,7 +16,8 @@ use super::{Direction, MAX_CHUNKS, RelayShared, Sockets, close};
 
 /// Decides what happens to each frame on a relay's connections.
 pub trait FrameFilter: Debug + Send + Sync {
-    /// Receives a whole frame, including its length prefix. While this call blocks, the relay reads nothing more from that socket.
+    /// Receives a whole frame, including its length prefix. While this call blocks, the relay reads nothing
+    /// more from that socket.
     fn decide(&self, direction: Direction, frame: Vec<u8>) -> FrameFate;
 
     /// The size of the receive buffer for each client in bytes. With `None`, the system chooses it.

@@ -1,6 +1,7 @@
 //! Deciding from the reports of a member whether it has followed the reset of one queue.
 //!
-//! The committed offset proves nothing: a broker reports a pending reset as committed, and a fast member is soon back at its old offset.
+//! The committed offset proves nothing: a broker reports a pending reset as committed, and a fast member is
+//! soon back at its old offset.
 
 use std::time::Duration;
 

@@ -37,7 +37,8 @@ pub enum ResetPoint {
     /// At brokers before 5.1.1, running members that use other client libraries may begin with the last
     /// message or batch before the time.
     Time(SystemTime),
-    /// At an offset of one queue, such as the one after a message that cannot be processed. The other queues keep their offsets.
+    /// At an offset of one queue, such as the one after a message that cannot be processed. The other queues
+    /// keep their offsets.
     ///
     /// Exactly one of the topic's brokers must be selected. A broker before 5.2 can only notify running
     /// members about all of its queues at once, so the other queues rewind to their committed offsets, and
@@ -167,7 +168,8 @@ impl Reset {
             return Ok(queues);
         }
         let members = broker.call(&GetConsumerConnections { group }).await?;
-        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
+        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so
+        // ignores it.
         let is_ignored =
             !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
         // An old broker picks the message nearest to the time. This crate's members correct that themselves.
@@ -224,7 +226,8 @@ impl Reset {
         Ok(broker.call(&GetConsumerConnections { group: &self.group }).await?.member_ids())
     }
 
-    /// Resets each of `queues` to its planned offset. No queue skips a message that was stored since the plan.
+    /// Resets each of `queues` to its planned offset. No queue skips a message that was stored since the
+    /// plan.
     pub(super) async fn move_each(
         &self,
         broker: &BrokerCaller,

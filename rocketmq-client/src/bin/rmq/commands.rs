@@ -53,7 +53,8 @@ use crate::{
 #[derive(Debug, Parser)]
 #[command(name = "rmq", version, propagate_version = true, after_long_help = log::HELP)]
 pub(crate) struct Cli {
-    /// Logs to standard error: -v info, -vv debug, -vvv trace; RUST_LOG sets levels by target (`rmq --help` lists them)
+    /// Logs to standard error: -v info, -vv debug, -vvv trace; RUST_LOG sets levels by target (`rmq --help`
+    /// lists them)
     #[arg(short, long, action = ArgAction::Count, global = true, display_order = 100)]
     pub(crate) verbose: u8,
 

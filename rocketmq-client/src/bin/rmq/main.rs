@@ -35,7 +35,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// The arguments. Invalid ones end the process; text that their error quotes is escaped, so that it stays on one line.
+/// The arguments. Invalid ones end the process; text that their error quotes is escaped, so that it stays on
+/// one line.
 fn parse() -> Cli {
     let matches = commands::command().try_get_matches().unwrap_or_else(|mut error| {
         for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {

@@ -7,8 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::CommandError;
 
-/// A token that the first interrupt cancels. The second interrupt ends the process. On Unix, SIGTERM counts as an
-/// interrupt.
+/// A token that the first interrupt cancels. The second interrupt ends the process. On Unix, SIGTERM counts
+/// as an interrupt.
 pub(crate) fn interrupts() -> Result<CancellationToken, CommandError> {
     let mut signals = Interrupts::new().map_err(no_handler)?;
     let first = CancellationToken::new();

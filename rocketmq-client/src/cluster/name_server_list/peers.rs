@@ -41,7 +41,8 @@ impl NameServerPeers {
         }
     }
 
-    /// Records that the response of `peer` did not help. If lookups started with it, they now start with the next peer.
+    /// Records that the response of `peer` did not help. If lookups started with it, they now start with the
+    /// next peer.
     pub(crate) fn did_not_help(&self, peer: &Peer) {
         if let Some(index) = self.peers.iter().position(|known| known == peer) {
             let next = (index + 1) % self.peers.len();

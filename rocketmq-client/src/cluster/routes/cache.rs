@@ -27,7 +27,10 @@ use crate::{
 
 /// The routes of a client. Cheap to clone.
 ///
-/// Each topic has at most one lookup in flight. The lookup runs in its own task, so a caller that stops waiting does not cancel it for the others. Topics in use are refreshed every 30 s ([`keep_fresh`](Self::keep_fresh)), and immediately when a failed send suggests an outdated route ([`request_refresh`](Self::request_refresh)). A failed lookup leaves the cached route unchanged.
+/// Each topic has at most one lookup in flight. The lookup runs in its own task, so a caller that stops
+/// waiting does not cancel it for the others. Topics in use are refreshed every 30 s
+/// ([`keep_fresh`](Self::keep_fresh)), and immediately when a failed send suggests an outdated route
+/// ([`request_refresh`](Self::request_refresh)). A failed lookup leaves the cached route unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct Routes(pub(super) Arc<RouteCache>);
 
@@ -61,7 +64,8 @@ impl StaleRoute<'_> {
 }
 
 impl Routes {
-    /// Creates an empty cache. Broker addresses are translated with `addresses` before they are cached. Lookups run in `tasks`.
+    /// Creates an empty cache. Broker addresses are translated with `addresses` before they are cached.
+    /// Lookups run in `tasks`.
     pub(crate) fn new(
         servers: NameServers,
         addresses: AddressTranslation,
@@ -105,7 +109,8 @@ impl Routes {
         latest.filter(|route| stale.is_replaced_by(route))
     }
 
-    /// The brokers of `topic` that have a master, including read-only ones. Empty if the topic has no cached route.
+    /// The brokers of `topic` that have a master, including read-only ones. Empty if the topic has no cached
+    /// route.
     pub(crate) fn brokers(&self, topic: &str) -> Vec<BrokerAddress> {
         let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
         let brokers = route.iter().flat_map(|route| &route.broker_datas);
@@ -131,24 +136,28 @@ impl Routes {
         self.brokers(topic).into_iter().find(|known| *known.name == *broker).map(|known| known.peer)
     }
 
-    /// The last master of a `broker` that has left the route of `topic`, as long as the connection to it lasts.
+    /// The last master of a `broker` that has left the route of `topic`, as long as the connection to it
+    /// lasts.
     pub(crate) fn unlisted_master(&self, topic: &str, broker: &str) -> Option<Peer> {
         self.topics().get(topic)?.unlisted.get(broker, &self.0.servers.transport)
     }
 
-    /// Whether a broker still responds although the name server does not list it, as happens after a name server restart.
+    /// Whether a broker still responds although the name server does not list it, as happens after a name
+    /// server restart.
     pub(crate) fn runs_unlisted(&self, topic: &str, broker: &str) -> bool {
         let Some(master) = self.unlisted_master(topic, broker) else { return false };
         self.0.servers.transport.last_received(&master).is_some_and(|at| at.elapsed() < HEARD_WITHIN)
     }
 
-    /// Whether the broker of `queue` and all its replicas are missing from the cached route. Always false for a static topic, whose queues just move to another broker.
+    /// Whether the broker of `queue` and all its replicas are missing from the cached route. Always false for
+    /// a static topic, whose queues just move to another broker.
     pub(crate) fn lacks_broker(&self, queue: &MessageQueue) -> bool {
         let Some(route) = self.cached_whole(queue.topic()) else { return false };
         route.topic_queue_mapping_by_broker.is_empty() && !route.lists(queue.broker())
     }
 
-    /// The id and address of the `broker` node to read `topic` from: node `id`, else the master, else any replica.
+    /// The id and address of the `broker` node to read `topic` from: node `id`, else the master, else any
+    /// replica.
     pub(crate) fn reader(&self, topic: &str, broker: &str, id: i64) -> Option<(i64, Peer)> {
         let route = self.topics().get(topic)?.route.clone()?;
         let known = route.broker_datas.iter().find(|known| known.broker_name == broker)?;
@@ -156,7 +165,8 @@ impl Routes {
         address(&id).or_else(|| known.broker_addrs.keys().find_map(address))
     }
 
-    /// The replicas of `broker` in the cached route of `topic`, including an acting master. Empty behind a proxy.
+    /// The replicas of `broker` in the cached route of `topic`, including an acting master. Empty behind a
+    /// proxy.
     pub(crate) fn replicas(&self, topic: &str, broker: &str) -> BTreeSet<Peer> {
         let Some(route) = self.cached_whole(topic) else { return BTreeSet::new() };
         let Some(known) = route.broker_datas.iter().find(|known| known.broker_name == broker) else {
@@ -220,7 +230,8 @@ impl Routes {
         at_peer.any(|known| *known.name() != broker.name).then(|| own.queue(own.queue_at(0)))
     }
 
-    /// Waits until a route may have a new broker. Only one task may wait at a time. Returns immediately if a change happened before the call.
+    /// Waits until a route may have a new broker. Only one task may wait at a time. Returns immediately if a
+    /// change happened before the call.
     pub(crate) async fn changed(&self) {
         self.0.changed.notified().await;
     }
@@ -234,5 +245,6 @@ impl Routes {
     }
 }
 
-/// How recently an unlisted broker must have responded to count as running. A running broker responds to a heartbeat every 30 s, and name servers drop a silent broker after 120 s.
+/// How recently an unlisted broker must have responded to count as running. A running broker responds to a
+/// heartbeat every 30 s, and name servers drop a silent broker after 120 s.
 const HEARD_WITHIN: Duration = Duration::from_secs(60);

@@ -12,7 +12,8 @@ use crate::{
 
 /// No usable route was found for a topic. Cheap to clone, because one lookup serves many senders.
 ///
-/// The `Display` output includes each name server's failure and why each broker is unusable, so `source` returns `None`. Use [`failures`](Self::failures) and [`brokers`](Self::brokers) to inspect them.
+/// The `Display` output includes each name server's failure and why each broker is unusable, so `source`
+/// returns `None`. Use [`failures`](Self::failures) and [`brokers`](Self::brokers) to inspect them.
 #[derive(Clone)]
 pub struct RouteError(Arc<RouteReport>);
 
@@ -88,7 +89,8 @@ impl RouteError {
         &self.0.brokers
     }
 
-    /// Whether retrying alone cannot help: the topic does not exist, all name servers reject the request or the TLS handshake, or the name server is [a proxy in local mode](OperationError::LocalProxy).
+    /// Whether retrying alone cannot help: the topic does not exist, all name servers reject the request or
+    /// the TLS handshake, or the name server is [a proxy in local mode](OperationError::LocalProxy).
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self.kind() {
@@ -101,7 +103,8 @@ impl RouteError {
         }
     }
 
-    /// Whether the cause is an outage that may be temporary: a broker has no master, or no name server could say whether the topic exists.
+    /// Whether the cause is an outage that may be temporary: a broker has no master, or no name server could
+    /// say whether the topic exists.
     pub(super) fn is_outage(&self) -> bool {
         if self.brokers().iter().any(|broker| matches!(broker.defect(), BrokerDefect::NoMaster { .. })) {
             return true;
@@ -201,10 +204,12 @@ impl Error for RouteError {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum RouteErrorKind {
-    /// The name servers have no route for the topic, nor for the default topic from which brokers auto-create topics.
+    /// The name servers have no route for the topic, nor for the default topic from which brokers auto-create
+    /// topics.
     #[error("topic not found")]
     TopicNotFound,
-    /// The topic has a route, but none of its brokers has both a master and a writable queue. [`RouteError::brokers`] returns the reason for each broker.
+    /// The topic has a route, but none of its brokers has both a master and a writable queue.
+    /// [`RouteError::brokers`] returns the reason for each broker.
     #[error("no writable broker")]
     NoUsableBroker,
     /// No name server has returned a usable response.

@@ -49,10 +49,11 @@ pub(super) enum Caller {
 type Asked = Result<(TopicRoute, Peer), Vec<PeerFailure>>;
 
 impl Routes {
-    /// Returns the writable queues of `topic` from the cache, or waits for a lookup until `deadline`. The caller must have validated the topic name, so that the cache contains only valid names.
+    /// Returns the writable queues of `topic` from the cache, or waits for a lookup until `deadline`. The
+    /// caller must have validated the topic name, so that the cache contains only valid names.
     ///
-    /// If the cached route is stale, the lookup gets up to [`MAX_STALE_WAIT`] to replace it. After that the stale route
-    /// is used.
+    /// If the cached route is stale, the lookup gets up to [`MAX_STALE_WAIT`] to replace it. After that the
+    /// stale route is used.
     ///
     /// Dropping the future does not cancel the lookup.
     pub(crate) fn publish<'a>(
@@ -119,7 +120,8 @@ impl Routes {
         })
     }
 
-    /// Marks `topic` as in use, so that its route is refreshed periodically, and starts a lookup if the route is not fresh. The caller must have validated the topic name.
+    /// Marks `topic` as in use, so that its route is refreshed periodically, and starts a lookup if the route
+    /// is not fresh. The caller must have validated the topic name.
     pub(crate) fn keep_in_use(&self, topic: &Arc<str>) {
         drop(self.find(topic, Instant::now()));
     }
@@ -153,7 +155,8 @@ impl Routes {
             let outcome = routes.look_up(&topic, &task, &mut asked).await;
             let outcome = routes.settle(&topic, &task, outcome);
             task.end(outcome);
-            // Sends have continued with the default topic's route. A slow name server may still return the real route, which then replaces it.
+            // Sends have continued with the default topic's route. A slow name server may still return the
+            // real route, which then replaces it.
             if !asked.is_terminated()
                 && let Ok((route, source)) = asked.await
                 && routes.cached_whole(&topic).is_some_and(|cached| cached.queue_datas.is_empty())
@@ -172,7 +175,8 @@ impl Routes {
     ) -> LookupOutcome {
         // The first send to an unknown topic creates it with the settings of the default topic.
         let default = self.look_up_default(topic, task).shared();
-        // If name servers are slow, query both routes concurrently, so that a send does not wait for a hung server.
+        // If name servers are slow, query both routes concurrently, so that a send does not wait for a hung
+        // server.
         let early_default = async {
             let delayed = async {
                 sleep(DEFAULT_TOPIC_DELAY).await;
@@ -222,7 +226,8 @@ impl Routes {
         Ok(FoundRoute { route: Arc::new(route), publish: Ok(Arc::new(view)), source })
     }
 
-    /// Fetches the route of `topic` and translates its broker addresses. Also returns the name server that responded.
+    /// Fetches the route of `topic` and translates its broker addresses. Also returns the name server that
+    /// responded.
     pub(super) async fn ask(&self, topic: &Arc<str>, progress: &Arc<Progress>) -> Asked {
         let qualified = match self.namespace().qualify(topic) {
             Cow::Borrowed(_) => topic.clone(),
@@ -265,11 +270,13 @@ impl Routes {
             && !has_changed
             && !found.route.is_from_proxy
         {
-            // Another name server may have a newer route. Proxies are not rotated: each announces its own address, which would move all connections and group members.
+            // Another name server may have a newer route. Proxies are not rotated: each announces its own
+            // address, which would move all connections and group members.
             self.name_servers().current().did_not_help(&found.source);
         }
         if outcome.is_ok() {
-            // Notify even if the writable queues are unchanged: consumers also register with read-only brokers.
+            // Notify even if the writable queues are unchanged: consumers also register with read-only
+            // brokers.
             self.0.changed.notify_one();
         }
         match outcome.as_ref().map(|found| &found.publish) {
@@ -306,6 +313,6 @@ fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError>
 
 /// How long the first lookup of a topic may last before the default topic is asked for as well.
 const DEFAULT_TOPIC_DELAY: Duration = Duration::from_millis(400);
-/// How long a caller with a stale route waits for the lookup: enough for one name server that does not respond, and the
-/// response of the next one.
+/// How long a caller with a stale route waits for the lookup: enough for one name server that does not
+/// respond, and the response of the next one.
 pub(super) const MAX_STALE_WAIT: Duration = HEDGE_DELAY.saturating_mul(2);

@@ -1,4 +1,5 @@
-//! The shared state of one route lookup. The task that `find.rs` spawns holds the [`LookupTask`], and each waiting caller holds a [`Lookup`].
+//! The shared state of one route lookup. The task that `find.rs` spawns holds the [`LookupTask`], and each
+//! waiting caller holds a [`Lookup`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -91,8 +92,8 @@ impl Lookup {
         self.outcome.wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    /// Makes the lookup continue until `deadline` if necessary, but at most for [`MAX_LOOKUP`] from `now`. A caller
-    /// that can wait longer starts another lookup.
+    /// Makes the lookup continue until `deadline` if necessary, but at most for [`MAX_LOOKUP`] from `now`. A
+    /// caller that can wait longer starts another lookup.
     pub(super) fn extend(&self, deadline: RequestDeadline, now: Instant) {
         let until = deadline.capped_at(now + MAX_LOOKUP).at().unwrap_or(now);
         self.progress.needed_until.send_if_modified(|needed_until| {
@@ -102,7 +103,8 @@ impl Lookup {
         });
     }
 
-    /// Records that an application call is waiting. The lookup then uses short timeouts, because the call's deadline leaves no time to wait on a silently dead connection.
+    /// Records that an application call is waiting. The lookup then uses short timeouts, because the call's
+    /// deadline leaves no time to wait on a silently dead connection.
     pub(super) fn hurry(&self) {
         self.progress.urgent.cancel();
         self.default_progress.urgent.cancel();

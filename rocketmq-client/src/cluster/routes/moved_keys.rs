@@ -1,11 +1,13 @@
-//! Warns when a route change maps sharding keys to other queues, since a key's later messages can then overtake earlier ones.
+//! Warns when a route change maps sharding keys to other queues, since a key's later messages can then
+//! overtake earlier ones.
 
 use rocketmq_transport::{Excerpt, Peer};
 
 use super::{cache::Routes, publish::PublishRoute};
 
 impl Routes {
-    /// Warns if the `old` route of `topic` was used with keys, and the `new` route from `name_server` maps them differently.
+    /// Warns if the `old` route of `topic` was used with keys, and the `new` route from `name_server` maps
+    /// them differently.
     pub(super) fn check_keys(&self, topic: &str, old: &PublishRoute, new: &PublishRoute, name_server: &Peer) {
         if !old.has_keys() {
             return;

@@ -27,9 +27,13 @@ use crate::{
 
 /// The name servers of a client. Each of them knows every route.
 ///
-/// They are queried in order, starting with the one that responded last. The next is queried when the previous one fails, has no route, or does not respond within [`HEDGE_DELAY`]. The first route wins. A hung name server therefore costs little, and one that lacks a topic does not hide another that has it. If a lookup after a failed send returns an unchanged route, the next lookup starts with another name server.
+/// They are queried in order, starting with the one that responded last. The next is queried when the
+/// previous one fails, has no route, or does not respond within [`HEDGE_DELAY`]. The first route wins. A hung
+/// name server therefore costs little, and one that lacks a topic does not hide another that has it. If a
+/// lookup after a failed send returns an unchanged route, the next lookup starts with another name server.
 ///
-/// If the list comes from a URL and no name server has responded, refetching the list is the last step in this sequence.
+/// If the list comes from a URL and no name server has responded, refetching the list is the last step in
+/// this sequence.
 #[derive(Debug)]
 pub(crate) struct NameServers {
     pub(super) transport: Transport,
@@ -103,7 +107,9 @@ impl NameServers {
         }
     }
 
-    /// Once `peer` has failed, retries it periodically until it returns a route. Another, hung name server can keep the lookup in flight as long as callers keep arriving, and the topic may be created meanwhile.
+    /// Once `peer` has failed, retries it periodically until it returns a route. Another, hung name server
+    /// can keep the lookup in flight as long as callers keep arriving, and the topic may be created
+    /// meanwhile.
     async fn ask_again(&self, peer: &Peer, topic: &Arc<str>, progress: &Arc<Progress>) -> (TopicRoute, Peer) {
         loop {
             sleep(REPEAT_INTERVAL).await;
@@ -135,7 +141,8 @@ impl NameServers {
         }
     }
 
-    /// Fails if `source` is a proxy in local mode, whose `route` (after address translation) points to a gRPC port. Nothing sent there would be stored, and a one-way message would not even fail.
+    /// Fails if `source` is a proxy in local mode, whose `route` (after address translation) points to a gRPC
+    /// port. Nothing sent there would be stored, and a one-way message would not even fail.
     pub(super) async fn check_proxy(&self, source: &Peer, route: &TopicRoute) -> Result<(), OperationError> {
         let master = route.broker_datas.iter().find_map(|broker| broker.master()?.parse::<Peer>().ok());
         // In cluster mode the port is the proxy's own, unless it is forwarded.
@@ -184,7 +191,8 @@ impl Source {
         }
     }
 
-    /// Whether the source can help after these failures. Refetching the list is pointless if a name server has responded.
+    /// Whether the source can help after these failures. Refetching the list is pointless if a name server
+    /// has responded.
     fn is_needed(&self, failures: &[PeerFailure]) -> bool {
         match self {
             Self::NameServer(_) => true,
@@ -204,7 +212,8 @@ struct RouteQuery {
 }
 
 impl RouteQuery {
-    /// Runs the query. A timeout retires the connection, so the short timeout is used only if an application call is waiting.
+    /// Runs the query. A timeout retires the connection, so the short timeout is used only if an application
+    /// call is waiting.
     async fn run(self) -> Result<TopicRoute, OperationError> {
         let urgent = &self.progress.urgent;
         if urgent.is_cancelled() {
@@ -223,7 +232,10 @@ impl RouteQuery {
 
     /// Sends requests until the name server responds or fails, or until nobody has waited for [`IDLE_LIMIT`].
     ///
-    /// The first request gets `timeout`, and each retry four times as long, up to [`MAX_TIMEOUT`]. Retries help if the connection is silently dead. A late response to an earlier request is accepted too, because the name server may just be slow. A lost connection is retried, since a new one may reach another server at the same address.
+    /// The first request gets `timeout`, and each retry four times as long, up to [`MAX_TIMEOUT`]. Retries
+    /// help if the connection is silently dead. A late response to an earlier request is accepted too,
+    /// because the name server may just be slow. A lost connection is retried, since a new one may reach
+    /// another server at the same address.
     async fn ask(&self, mut timeout: Duration) -> Result<TopicRoute, OperationError> {
         let mut late = JoinSet::new();
         // Reported in place of a later backoff error, because it is the cause.
@@ -289,7 +301,8 @@ fn read(response: &Command) -> Result<TopicRoute, OperationError> {
 pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// The pause before a name server that has failed is asked again, while the lookup waits for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of the first request while an application call is waiting. It is short so that the call has time to retry on a new connection if the old one is dead.
+/// The timeout of the first request while an application call is waiting. It is short so that the call has
+/// time to retry on a new connection if the old one is dead.
 pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before a retry, which lets the transport retire a silent connection.
 const REPLACEMENT_TIME: Duration = Duration::from_millis(50);

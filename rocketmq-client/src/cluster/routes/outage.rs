@@ -23,7 +23,8 @@ pub(crate) enum OnOutage {
 }
 
 impl Routes {
-    /// Calls `look_up`. With [`OnOutage::Wait`], retries until `deadline` while the failure is an [outage](RouteError::is_outage). `look_up` must enforce the same deadline. Cancel safe.
+    /// Calls `look_up`. With [`OnOutage::Wait`], retries until `deadline` while the failure is an
+    /// [outage](RouteError::is_outage). `look_up` must enforce the same deadline. Cancel safe.
     pub(crate) fn across_outage<'a, T: Send + Sync + 'a>(
         &'a self,
         on_outage: OnOutage,
@@ -58,14 +59,16 @@ impl Routes {
         })
     }
 
-    /// Shortens the dial backoff of the name servers in `error`. The transport's backoff can exceed a send's timeout, so sends would otherwise keep failing after a name server is back.
+    /// Shortens the dial backoff of the name servers in `error`. The transport's backoff can exceed a send's
+    /// timeout, so sends would otherwise keep failing after a name server is back.
     pub(super) fn dial_again_soon(&self, error: &RouteError) {
         for failure in error.failures() {
             self.0.servers.transport.shorten_backoff(failure.peer());
         }
     }
 
-    /// When to retry a lookup. All waiters get the same instant, so that callers for the same topic share one lookup.
+    /// When to retry a lookup. All waiters get the same instant, so that callers for the same topic share one
+    /// lookup.
     fn next_retry(&self) -> Instant {
         let now = Instant::now();
         let mut next = self.0.next_retry.lock();
@@ -76,5 +79,6 @@ impl Routes {
     }
 }
 
-/// The interval between lookups during an outage. It is short compared with a send's timeout, so that sends resume promptly. Waiters share each lookup, so the load does not grow with their number.
+/// The interval between lookups during an outage. It is short compared with a send's timeout, so that sends
+/// resume promptly. Waiters share each lookup, so the load does not grow with their number.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

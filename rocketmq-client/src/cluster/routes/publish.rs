@@ -109,8 +109,8 @@ impl PublishRoute {
         Self::new(topic, route, queues, turns)
     }
 
-    /// Creates the view that `topic` will have after the first send to it. Brokers then create it with the settings of
-    /// the `default` topic, and at most [`DEFAULT_TOPIC_QUEUES`] queues each.
+    /// Creates the view that `topic` will have after the first send to it. Brokers then create it with the
+    /// settings of the `default` topic, and at most [`DEFAULT_TOPIC_QUEUES`] queues each.
     ///
     /// # Errors
     ///
@@ -142,7 +142,8 @@ impl PublishRoute {
         &self.unusable
     }
 
-    /// The broker of `queue`. `None` if the route does not have the queue. A queue of a static topic may have moved to another broker.
+    /// The broker of `queue`. `None` if the route does not have the queue. A queue of a static topic may have
+    /// moved to another broker.
     pub(crate) fn find(&self, queue: &MessageQueue) -> Option<&PublishBroker> {
         self.position(queue).map(|index| &self.brokers[index])
     }
@@ -160,8 +161,8 @@ impl PublishRoute {
         self.brokers.iter().find(|broker| **broker.name() == *name)
     }
 
-    /// The index of the broker for `turn`, and the queue there. Turns go through all queues of the first broker, then
-    /// of the next one, and so on, and start again after the last.
+    /// The index of the broker for `turn`, and the queue there. Turns go through all queues of the first
+    /// broker, then of the next one, and so on, and start again after the last.
     pub(crate) fn at(&self, turn: u64) -> (usize, u32) {
         let mut left = turn % self.queues();
         let holds_turn = |broker: &PublishBroker| match left.checked_sub(broker.queues.len().into()) {
@@ -184,14 +185,16 @@ impl PublishRoute {
     /// The queue at `hash` modulo the number of queues, in the order of Java's list.
     pub(crate) fn queue_of_hash(&self, hash: u32) -> MessageQueue {
         if let Some(total) = self.static_queues {
-            // A key keeps its queue id when the queue moves. The broker name is a placeholder; `find` returns the real broker.
+            // A key keeps its queue id when the queue moves. The broker name is a placeholder; `find` returns
+            // the real broker.
             return self.brokers[0].queue(hash % total);
         }
         let (index, queue_id) = self.at(hash.into());
         self.brokers[index].queue(queue_id)
     }
 
-    /// Like [`queue_of_hash`](Self::queue_of_hash), with the brokers in the name server's order. The Go client does not sort them, and does not support static topics.
+    /// Like [`queue_of_hash`](Self::queue_of_hash), with the brokers in the name server's order. The Go
+    /// client does not sort them, and does not support static topics.
     pub(crate) fn queue_of_hash_as_listed(&self, hash: u32) -> MessageQueue {
         if self.static_queues.is_some() {
             return self.queue_of_hash(hash);
@@ -207,7 +210,8 @@ impl PublishRoute {
         }
     }
 
-    /// All queues, in the order of Java's list. `None` if there are more than `u16::MAX`: a route can claim billions.
+    /// All queues, in the order of Java's list. `None` if there are more than `u16::MAX`: a route can claim
+    /// billions.
     pub(crate) fn queue_list(&self) -> Option<&[MessageQueue]> {
         let count = self.static_queues.map_or_else(|| self.queues(), |total| total.get().into());
         let count = u32::from(u16::try_from(count).ok()?);
@@ -227,7 +231,8 @@ impl PublishRoute {
         self.has_keys.load(Ordering::Relaxed)
     }
 
-    /// Whether each key selects the same queue here as in `other`. The addresses of the brokers do not matter.
+    /// Whether each key selects the same queue here as in `other`. The addresses of the brokers do not
+    /// matter.
     pub(super) fn selects_like(&self, other: &Self) -> bool {
         if self.static_queues.is_some() {
             return self.static_queues == other.static_queues;
@@ -354,7 +359,8 @@ fn writable_static(route: &TopicRoute) -> BrokerQueues<'_> {
     brokers
 }
 
-/// Parses `order`, which has the form `broker:count;broker:count`, and preserves its order. Brokers that it omits get an error. If a broker has several entries, the first valid one wins.
+/// Parses `order`, which has the form `broker:count;broker:count`, and preserves its order. Brokers that it
+/// omits get an error. If a broker has several entries, the first valid one wins.
 fn ordered<'a>(order: &'a str, route: &'a TopicRoute) -> BrokerQueues<'a> {
     let mut brokers: BrokerQueues<'_> = Vec::new();
     for entry in order.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {

@@ -18,7 +18,8 @@ use crate::runtime::{
 };
 
 impl Routes {
-    /// Starts a background lookup of `topic` after a failure that suggests an outdated route. Concurrent calls share one lookup, and lookups are rate-limited.
+    /// Starts a background lookup of `topic` after a failure that suggests an outdated route. Concurrent
+    /// calls share one lookup, and lookups are rate-limited.
     pub(crate) fn request_refresh(&self, topic: &Arc<str>) {
         let now = Instant::now();
         let mut topics = self.topics();
@@ -36,7 +37,8 @@ impl Routes {
 
     /// Looks up the route until there is a replacement for `stale`.
     ///
-    /// The lookups may run until `deadline`, which the caller enforces. Dropping the future does not cancel them.
+    /// The lookups may run until `deadline`, which the caller enforces. Dropping the future does not cancel
+    /// them.
     pub(crate) fn renewed<'a>(
         &'a self,
         stale: StaleRoute<'a>,
@@ -67,8 +69,8 @@ impl Routes {
         })
     }
 
-    /// Waits up to [`MAX_STALE_WAIT`] for the lookup in progress. Returns the replacement for `stale`, if there is one
-    /// then.
+    /// Waits up to [`MAX_STALE_WAIT`] for the lookup in progress. Returns the replacement for `stale`, if
+    /// there is one then.
     pub(crate) fn settled<'a>(
         &'a self,
         stale: StaleRoute<'a>,
@@ -79,7 +81,8 @@ impl Routes {
         })
     }
 
-    /// Refreshes the route within `deadline`, and returns the replacement for `stale`. If there is none, returns `None` if the last lookup succeeded, and its error otherwise.
+    /// Refreshes the route within `deadline`, and returns the replacement for `stale`. If there is none,
+    /// returns `None` if the last lookup succeeded, and its error otherwise.
     pub(crate) fn confirmed<'a>(
         &'a self,
         stale: StaleRoute<'a>,
@@ -120,7 +123,8 @@ impl Routes {
         }
     }
 
-    /// Periodically refreshes the topics in use and the name server list, and evicts unused topics. Never returns.
+    /// Periodically refreshes the topics in use and the name server list, and evicts unused topics. Never
+    /// returns.
     pub(crate) async fn keep_fresh(self) {
         let refresh_topics = async {
             loop {

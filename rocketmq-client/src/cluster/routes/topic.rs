@@ -24,7 +24,8 @@ pub(super) struct CachedTopic {
     /// When a name server has returned `route`.
     pub(super) found_at: Instant,
     pub(super) unlisted: UnlistedMasters,
-    /// The writable queues. `None` if the topic is closed for writing. A transient fault keeps the previous queues.
+    /// The writable queues. `None` if the topic is closed for writing. A transient fault keeps the previous
+    /// queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
     /// The error of the last finished lookup, if it failed.
     pub(super) failure: Option<RouteError>,
@@ -67,7 +68,8 @@ impl CachedTopic {
         self.lookup.as_ref().filter(|lookup| lookup.is_in_flight())
     }
 
-    /// Creates a lookup. No other lookup may be in flight. The caller spawns the task after releasing the lock.
+    /// Creates a lookup. No other lookup may be in flight. The caller spawns the task after releasing the
+    /// lock.
     pub(super) fn look_up(&mut self, now: Instant) -> (LookupTask, Lookup) {
         // Reset the backoff after a quiet period.
         if self.next_requested + MAX_REQUEST_PAUSE <= now {
@@ -102,7 +104,8 @@ impl CachedTopic {
         if self.refresh_at <= now { Ok(self.look_up(now).0) } else { Err(self.refresh_at) }
     }
 
-    /// Updates the entry with a lookup's outcome, and returns whether the writable brokers changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by pointer comparison.
+    /// Updates the entry with a lookup's outcome, and returns whether the writable brokers changed. If not,
+    /// `outcome` is given the existing `Arc`, because sends detect a new route by pointer comparison.
     pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER);
@@ -135,19 +138,22 @@ impl CachedTopic {
     }
 }
 
-/// The interval between periodic lookups, before jitter. It bounds how long a route change that causes no failure, such as a new broker, goes unnoticed.
+/// The interval between periodic lookups, before jitter. It bounds how long a route change that causes no
+/// failure, such as a new broker, goes unnoticed.
 pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
 /// The longest random delay that is added to [`MIN_REFRESH`], so that lookups do not synchronise.
 const REFRESH_JITTER: Duration = Duration::from_secs(3);
 /// The longest interval between two periodic lookups.
 pub(crate) const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITTER);
-/// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only topics without periodic lookups exceed it.
+/// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only
+/// topics without periodic lookups exceed it.
 const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
 /// How long after its last use a topic is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.
 const MAX_UNUSED: Duration = Duration::from_secs(3_600);
-/// The initial backoff between the lookups that failed sends request, which keeps them from flooding the name servers. It doubles with each lookup, up to [`MAX_REQUEST_PAUSE`].
+/// The initial backoff between the lookups that failed sends request, which keeps them from flooding the name
+/// servers. It doubles with each lookup, up to [`MAX_REQUEST_PAUSE`].
 const MIN_REQUEST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(1);
 

@@ -1,6 +1,7 @@
 //! Remembers masters that have disappeared from a route but are still running.
 //!
-//! A restarted name server does not list a broker until the broker registers again. Consumers then give up the broker's queues, and need its address to commit and unlock them first.
+//! A restarted name server does not list a broker until the broker registers again. Consumers then give up
+//! the broker's queues, and need its address to commit and unlock them first.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use crate::protocol::route::TopicRoute;
 
 /// The last known address of each unlisted master of one topic, by broker name.
 ///
-/// An address is valid only while the connection from before the broker left the route stays open. A new connection could reach another broker that has taken over the address, where a commit would skip messages.
+/// An address is valid only while the connection from before the broker left the route stays open. A new
+/// connection could reach another broker that has taken over the address, where a commit would skip messages.
 #[derive(Debug, Default)]
 pub(super) struct UnlistedMasters(BTreeMap<String, (Peer, PendingRequestOwner)>);
 

@@ -21,8 +21,8 @@ use crate::{
 impl Routes {
     /// The route of `topic`, within `limit`. The topic may be closed for writing.
     ///
-    /// If `is_sufficient` rejects the cached route, for example because it lacks a queue, the topic is looked up again. The result
-    /// of that lookup is returned in any case.
+    /// If `is_sufficient` rejects the cached route, for example because it lacks a queue, the topic is looked
+    /// up again. The result of that lookup is returned in any case.
     pub(crate) fn whole<'a>(
         &'a self,
         topic: &'a Arc<str>,
@@ -38,7 +38,9 @@ impl Routes {
             let mut route = self.cached_whole(topic);
             if !route.as_ref().is_some_and(|route| is_sufficient(route)) {
                 if was_missing {
-                    // Wait out the rate limit, since the topic may have been created after even a very recent lookup. A missing queue of an existing topic does not wait, which would delay the other queues.
+                    // Wait out the rate limit, since the topic may have been created after even a very recent
+                    // lookup. A missing queue of an existing topic does not wait, which would delay the other
+                    // queues.
                     self.lookup_allowed(topic, deadline).await;
                 }
                 self.request_refresh(topic);
@@ -77,7 +79,8 @@ impl Routes {
         self.ask(topic, &task.progress).await.ok().map(|(route, _)| route)
     }
 
-    /// Why the cached route of `topic` may be outdated: the last lookup failed, or the current lookup has had no response even on a second connection.
+    /// Why the cached route of `topic` may be outdated: the last lookup failed, or the current lookup has had
+    /// no response even on a second connection.
     pub(crate) fn lookup_failure(&self, topic: &Arc<str>) -> Option<RouteError> {
         let (lookup, failure) =
             self.topics().get(topic).map(|cached| (cached.in_flight().cloned(), cached.failure.clone()))?;

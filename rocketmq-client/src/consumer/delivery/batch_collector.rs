@@ -23,7 +23,8 @@ use crate::{
     runtime::futures::{SyncBoxFuture, boxed_sync},
 };
 
-/// The batches that are still filling. Dropping the collector drops each [`Filling`], which returns its messages to the buffer.
+/// The batches that are still filling. Dropping the collector drops each [`Filling`], which returns its
+/// messages to the buffer.
 pub(super) struct BatchCollector<'a, S: DeliverySource> {
     source: &'a S,
     limit: BatchLimit,
@@ -55,7 +56,8 @@ impl<'a, S: DeliverySource> BatchCollector<'a, S> {
         loop {
             let concurrency = run_limit.get();
             if concurrency < mem::replace(&mut self.concurrency, concurrency) {
-                // The limit was lowered, so the reserved handlers may no longer be available. Dropping the batches returns their messages to the buffer.
+                // The limit was lowered, so the reserved handlers may no longer be available. Dropping the
+                // batches returns their messages to the buffer.
                 self.filling.clear();
             }
             let may_begin = self.may_overlap || self.filling.is_empty();

@@ -1,4 +1,5 @@
-//! The limit on concurrent handlers. Each `run` call starts with its own limit, and `set_concurrency` overrides the limits of all calls, from any thread.
+//! The limit on concurrent handlers. Each `run` call starts with its own limit, and `set_concurrency`
+//! overrides the limits of all calls, from any thread.
 
 use std::{
     future::poll_fn,

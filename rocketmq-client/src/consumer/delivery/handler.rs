@@ -1,4 +1,5 @@
-//! The parts that execute an application's message handler, for all kinds of consumer. The loop in `run.rs` uses them.
+//! The parts that execute an application's message handler, for all kinds of consumer. The loop in `run.rs`
+//! uses them.
 
 pub(crate) mod call;
 pub(crate) mod context;

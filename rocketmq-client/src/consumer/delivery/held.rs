@@ -1,4 +1,5 @@
-//! Counts the messages that the application has received but not yet settled, so that a client shutdown can wait for them.
+//! Counts the messages that the application has received but not yet settled, so that a client shutdown can
+//! wait for them.
 
 use std::{
     pin::Pin,
@@ -17,8 +18,9 @@ use crate::core::{DrainedConsumer, ShutdownReport};
 #[derive(Debug, Default)]
 pub(crate) struct HeldMessages {
     count: AtomicUsize,
-    /// Set once a shutdown waits; until then `remove` notifies nobody. The shutdown sets this flag before it reads `count`, and `remove` reads
-    /// the flag after it lowers `count`. Both use `SeqCst`, so one of them sees the other.
+    /// Set once a shutdown waits; until then `remove` notifies nobody. The shutdown sets this flag before it
+    /// reads `count`, and `remove` reads the flag after it lowers `count`. Both use `SeqCst`, so one of them
+    /// sees the other.
     is_awaited: AtomicBool,
     settled: Notify,
     /// Counts the shutdowns that are waiting for these messages.

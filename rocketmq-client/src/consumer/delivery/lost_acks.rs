@@ -1,4 +1,5 @@
-//! Warns about acks that are lost when their runtime shuts down, for example when `main` returns without awaiting `shutdown`.
+//! Warns about acks that are lost when their runtime shuts down, for example when `main` returns without
+//! awaiting `shutdown`.
 
 use std::sync::Once;
 

@@ -13,7 +13,8 @@ use crate::consumer::error::ReceiveError;
 /// Receives each item with a new future of `receive`. Ends when the consumer is closed.
 pub(crate) struct MessageStream<F, D> {
     receive: F,
-    /// This future holds no message: a message stays in the buffer of the consumer until the future returns it.
+    /// This future holds no message: a message stays in the buffer of the consumer until the future returns
+    /// it.
     next: ReusableBoxFuture<'static, Result<D, ReceiveError>>,
 }
 

@@ -1,11 +1,14 @@
 //! Takes single messages and batches out of a consumer's buffer.
 //!
-//! The public `receive` methods of all consumers call [`receive`] and [`receive_batch`]. `run_batches` uses [`Filling`] directly. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`] over their buffers, which background tasks fill.
+//! The public `receive` methods of all consumers call [`receive`] and [`receive_batch`]. `run_batches` uses
+//! [`Filling`] directly. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`] over their
+//! buffers, which background tasks fill.
 //!
 //! A batch holds messages across awaits, so two things keep them from being lost:
 //!
 //! - If the future is dropped, the `Drop` of [`Filling`] returns them to the buffer.
-//! - If the future is kept but no longer polled, a close can still reclaim them, because they are deposited in the consumer's `WaitingBatches` during each wait.
+//! - If the future is kept but no longer polled, a close can still reclaim them, because they are deposited
+//!   in the consumer's `WaitingBatches` during each wait.
 
 use std::{
     mem,
@@ -46,10 +49,12 @@ pub(crate) trait DeliverySource: Sync {
         batch: &mut Batch<Self::Delivery>,
     ) -> impl Future<Output = Result<(), ReceiveError>> + Send + Sync;
 
-    /// Adds the buffered messages that may join `batch`, and returns to the buffer any that may no longer be delivered. Returns whether waiting could add more messages.
+    /// Adds the buffered messages that may join `batch`, and returns to the buffer any that may no longer be
+    /// delivered. Returns whether waiting could add more messages.
     fn fill(&self, batch: &mut Batch<Self::Delivery>) -> bool;
 
-    /// Returns when a batch that starts with `first` must stop waiting, at most `wait` from now. `None` means no deadline.
+    /// Returns when a batch that starts with `first` must stop waiting, at most `wait` from now. `None` means
+    /// no deadline.
     fn batch_deadline(&self, first: &Self::Delivery, wait: Duration) -> Option<Instant>;
 
     /// The total size of decompressed bodies at which a batch is full.
@@ -72,7 +77,8 @@ pub(crate) trait DeliverySource: Sync {
     /// The spans and metrics of the consumer's first topic.
     fn observer(&self) -> &ConsumerObserver;
 
-    /// Whether the consumer reads several topics, counting the retry topic. If so, the topic of a receive span is unknown until a message arrives.
+    /// Whether the consumer reads several topics, counting the retry topic. If so, the topic of a receive
+    /// span is unknown until a message arrives.
     fn has_several_topics(&self) -> bool;
 
     fn supervisor(&self) -> &Arc<Self::Supervisor>;
@@ -98,7 +104,8 @@ pub(crate) struct BatchLimit {
 }
 
 impl BatchLimit {
-    /// Returns the batch size under the rate limit. Only a batch's first message is throttled, so a batch is capped at one second's worth of messages.
+    /// Returns the batch size under the rate limit. Only a batch's first message is throttled, so a batch is
+    /// capped at one second's worth of messages.
     fn max_at(self, rate: Option<NonZeroU32>) -> NonZeroUsize {
         match rate.map(NonZeroUsize::try_from) {
             Some(Ok(rate)) => self.max.min(rate),
@@ -272,7 +279,8 @@ fn begin_receive(source: &impl DeliverySource) -> ObservedOperation<'_> {
     }
 }
 
-/// Completes the span and the duration metric of a receive call. Both describe `first`, the first message of `result`.
+/// Completes the span and the duration metric of a receive call. Both describe `first`, the first message of
+/// `result`.
 fn end_receive<S: DeliverySource, T>(
     source: &S,
     receiving: ObservedOperation<'_>,
@@ -309,5 +317,6 @@ async fn next_batch<S: DeliverySource>(
     }
 }
 
-/// How long a closed consumer waits for a receiver to take its remaining messages. The wait is limited because the application may have stopped polling.
+/// How long a closed consumer waits for a receiver to take its remaining messages. The wait is limited
+/// because the application may have stopped polling.
 pub(crate) const RECEIVER_WAIT: Duration = Duration::from_secs(1);

@@ -160,7 +160,9 @@ impl<'a, S: DeliverySource, F, D: AsRef<[S::Delivery]>> Run<'a, S, F, D> {
         Self { source, limit, counters: source.deliveries().counters.of_run(), workers: WorkerPool::new() }
     }
 
-    /// Waits for a free handler slot, and then for `next`. `next` must be cancel safe, because both waits restart if the application changes the concurrency. While a slot is free, a finishing handler does not wake the loop.
+    /// Waits for a free handler slot, and then for `next`. `next` must be cancel safe, because both waits
+    /// restart if the application changes the concurrency. While a slot is free, a finishing handler does not
+    /// wake the loop.
     async fn when_room<N: Future>(&mut self, mut next: impl FnMut() -> N) -> N::Output {
         consume_budget().await;
         loop {

@@ -10,9 +10,12 @@ use tokio::task::JoinHandle;
 use super::handler::report::ConsumerReport;
 use crate::{consumer::error::ReceiveError, runtime::tasks::joined};
 
-/// A handle to the task started by [`spawn`](crate::MessageConsumer::spawn) or [`spawn_batches`](crate::MessageConsumer::spawn_batches).
+/// A handle to the task started by [`spawn`](crate::MessageConsumer::spawn) or
+/// [`spawn_batches`](crate::MessageConsumer::spawn_batches).
 ///
-/// The task runs until its consumer is closed or a permanent error occurs, even if this handle is dropped. Awaiting the handle returns the result of [`run`](crate::MessageConsumer::run), or [`ReceiveError::Closed`] if the task was aborted. Awaiting is cancel safe.
+/// The task runs until its consumer is closed or a permanent error occurs, even if this handle is dropped.
+/// Awaiting the handle returns the result of [`run`](crate::MessageConsumer::run), or
+/// [`ReceiveError::Closed`] if the task was aborted. Awaiting is cancel safe.
 #[derive(Debug)]
 #[must_use = "a permanent error ends the run, and only this handle and the log report it"]
 pub struct RunHandle(JoinHandle<Result<ConsumerReport, ReceiveError>>);

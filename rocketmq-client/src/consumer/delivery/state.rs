@@ -10,7 +10,8 @@ use super::{
 };
 use crate::consumer::status::load::Outcomes;
 
-/// Deliveries keep this state alive, because an ack can outlive the consumer's handles. Dropping it must therefore not close anything.
+/// Deliveries keep this state alive, because an ack can outlive the consumer's handles. Dropping it must
+/// therefore not close anything.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryState {
     pub(crate) waiting_batches: WaitingBatches,

@@ -1,4 +1,5 @@
-//! How all consumers report a message that cannot be read: in the log, in their report, and to the application.
+//! How all consumers report a message that cannot be read: in the log, in their report, and to the
+//! application.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -10,7 +11,8 @@ use crate::{consumer::settings::ConsumerSettings, message::received::CorruptMess
 
 /// Logs `text`, counts the message, and calls the application's `on_unreadable`.
 ///
-/// Log lines are aggregated, but the callback sees every message. Its panics are caught, because the caller has other messages to deliver.
+/// Log lines are aggregated, but the callback sees every message. Its panics are caught, because the caller
+/// has other messages to deliver.
 pub(crate) fn report(
     error: &CorruptMessage,
     text: &'static str,

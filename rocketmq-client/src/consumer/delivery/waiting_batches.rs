@@ -1,10 +1,12 @@
-//! Stores the messages of batches that are waiting to fill (see `receive.rs`), so that a shutdown can reclaim them.
+//! Stores the messages of batches that are waiting to fill (see `receive.rs`), so that a shutdown can reclaim
+//! them.
 
 use std::{any::Any, collections::BTreeMap, mem};
 
 use crate::runtime::sync::Mutex;
 
-/// An application may keep a batch future without polling it, so the future deposits its messages here while it waits.
+/// An application may keep a batch future without polling it, so the future deposits its messages here while
+/// it waits.
 ///
 /// The delivery type is erased, because deliveries refer to the consumer that owns this value.
 #[derive(Debug, Default)]

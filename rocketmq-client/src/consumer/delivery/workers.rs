@@ -135,7 +135,8 @@ impl<J> WorkerPool<J> {
 }
 
 impl<J> Worker<J> {
-    /// Marks the previous job as done, and waits for the next. Returns `None` if the worker should exit. The worker's task must await this directly, because only the first poll's waker is kept.
+    /// Marks the previous job as done, and waits for the next. Returns `None` if the worker should exit. The
+    /// worker's task must await this directly, because only the first poll's waker is kept.
     pub(super) fn next(&mut self) -> impl Future<Output = Option<J>> {
         poll_fn(|cx| {
             if mem::take(&mut self.is_busy) {
@@ -177,7 +178,8 @@ fn unlock_and_wake<J>(mut state: MutexGuard<'_, PoolState<J>>) {
     }
 }
 
-/// How often idle workers are stopped. A busy consumer reuses its workers, and an idle one frees them within this time.
+/// How often idle workers are stopped. A busy consumer reuses its workers, and an idle one frees them within
+/// this time.
 const DISMISSAL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! The fetch engine's message buffer: a state machine with no lock, tasks or I/O of its own.
 //!
-//! Pullers add messages, receivers take them, deliveries report outcomes, and commit loops read offsets. All of them hold the lock in `flow::window`. The buffer never wakes a task directly: it collects [`Signal`]s, which the caller sends after unlocking.
+//! Pullers add messages, receivers take them, deliveries report outcomes, and commit loops read offsets. All
+//! of them hold the lock in `flow::window`. The buffer never wakes a task directly: it collects [`Signal`]s,
+//! which the caller sends after unlocking.
 //!
-//! A message *begins* when a receiver takes it, and is *ready* when nothing prevents that. A queue's *share* is its part of the buffer's capacity. Its *span* is the distance from its first unfinished message to its next pull offset.
+//! A message *begins* when a receiver takes it, and is *ready* when nothing prevents that. A queue's *share*
+//! is its part of the buffer's capacity. Its *span* is the distance from its first unfinished message to its
+//! next pull offset.
 
 mod activity;
 mod backlog;
@@ -48,7 +52,8 @@ use crate::{
     message::queue::MessageQueue,
 };
 
-/// A consumer's queues and their messages. Every change to a queue goes through [`update`](Self::update), which keeps the totals and the ready list consistent.
+/// A consumer's queues and their messages. Every change to a queue goes through [`update`](Self::update),
+/// which keeps the totals and the ready list consistent.
 #[derive(Debug)]
 pub(crate) struct Buffer {
     rules: BufferRules,
@@ -81,7 +86,8 @@ pub(crate) struct BufferRules {
     pub(crate) prefetch: Prefetch,
     /// How many offsets a queue may be read ahead of its first unfinished message.
     pub(crate) max_span: Option<u32>,
-    /// Whether pulls must stay within their queue's share, because messages can stay buffered for a long time.
+    /// Whether pulls must stay within their queue's share, because messages can stay buffered for a long
+    /// time.
     pub(crate) has_strict_shares: bool,
     /// Whether a draining queue still delivers messages that later messages have overtaken.
     pub(crate) fills_gaps: bool,
@@ -174,7 +180,8 @@ impl Buffer {
         id
     }
 
-    /// Adds a queue that cannot be looked up by name, and so is never paused or committed. Such a queue carries a message that an operator delivers directly to this consumer.
+    /// Adds a queue that cannot be looked up by name, and so is never paused or committed. Such a queue
+    /// carries a message that an operator delivers directly to this consumer.
     pub(crate) fn add_unnamed(
         &mut self,
         name: MessageQueue,
@@ -224,7 +231,8 @@ impl Buffer {
         self.names.values().filter_map(|id| self.get(*id))
     }
 
-    /// Applies `change` to a queue, then updates the totals and the ready list and collects the queue's signals. Returns `None` if the queue was removed.
+    /// Applies `change` to a queue, then updates the totals and the ready list and collects the queue's
+    /// signals. Returns `None` if the queue was removed.
     pub(crate) fn update<T>(&mut self, id: QueueId, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
         let mut change = Some(change);
         let mut output = None;
@@ -242,7 +250,8 @@ impl Buffer {
         let is_ready = slot.is_ready(rules);
         let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog() };
         self.shares.record(mem::replace(&mut slot.usage, usage), usage);
-        // A queue can exceed its equal share by borrowing, or through a response with large bodies. If receivers cannot take its messages, the excess must not block pulls for other queues.
+        // A queue can exceed its equal share by borrowing, or through a response with large bodies. If
+        // receivers cannot take its messages, the excess must not block pulls for other queues.
         let counted = if is_ready {
             size
         } else {
@@ -276,7 +285,8 @@ impl Buffer {
         mem::take(&mut self.signals)
     }
 
-    /// Returns how many messages the queue may pull from `offset`. After `None`, the queue's puller is sent [`Signal::Demand`] once there is capacity.
+    /// Returns how many messages the queue may pull from `offset`. After `None`, the queue's puller is sent
+    /// [`Signal::Demand`] once there is capacity.
     pub(crate) fn demand(&mut self, id: QueueId, offset: i64) -> Option<usize> {
         let Slot { queue, usage, waiting_pull, .. } = &mut **self.queues.get_mut(&id)?;
         let demand = self.rules.demand(queue, self.shares.of(*usage), offset);
@@ -284,7 +294,8 @@ impl Buffer {
         demand
     }
 
-    /// Why a queue can neither be pulled nor deliver a buffered message. `None` if it is being pulled, is paused, or is waiting for receivers.
+    /// Why a queue can neither be pulled nor deliver a buffered message. `None` if it is being pulled, is
+    /// paused, or is waiting for receivers.
     pub(crate) fn stall(&self, id: QueueId) -> Option<Stall> {
         let slot = self.queues.get(&id)?;
         let queue = &slot.queue;
@@ -328,7 +339,8 @@ impl Buffer {
         }
     }
 
-    /// Takes the next ready entry from any queue. Returns `None` if there is none, or if `accepts` rejects it.
+    /// Takes the next ready entry from any queue. Returns `None` if there is none, or if `accepts` rejects
+    /// it.
     pub(crate) fn next(
         &mut self,
         now: Instant,
@@ -395,7 +407,8 @@ impl Buffer {
         })?
     }
 
-    /// Whether a batch from queue `id` would wait for messages that have not been produced yet, while another queue could fill a batch of `max` messages.
+    /// Whether a batch from queue `id` would wait for messages that have not been produced yet, while another
+    /// queue could fill a batch of `max` messages.
     pub(crate) fn delays_backlog(&self, id: QueueId, max: usize) -> bool {
         let has_backlog = |slot: &Slot| {
             slot.is_ready(&self.rules)
@@ -538,7 +551,8 @@ impl Buffered for Buffer {
 }
 
 impl BufferRules {
-    /// How many messages from `offset` on fit into both the span and the queue's `share`. `None` if too few fit to justify a request.
+    /// How many messages from `offset` on fit into both the span and the queue's `share`. `None` if too few
+    /// fit to justify a request.
     fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
         let Size { messages, bytes } = queue.buffered();
         if queue.is_paused() || bytes >= share.bytes {
@@ -549,7 +563,8 @@ impl BufferRules {
         let allowed = match (self.has_strict_shares, self.prefetch) {
             (false, _) => MAX_BATCH,
             (true, Prefetch::Fixed) => in_share,
-            // The application has set no message limit, so only the byte share is strict. Responses then stay full-sized even with many queues.
+            // The application has set no message limit, so only the byte share is strict. Responses then stay
+            // full-sized even with many queues.
             (true, Prefetch::Adaptive) => in_share.max((share.bytes - bytes) / queue.activity.message_bytes),
         };
         Some(in_span.min(MAX_BATCH).min(allowed))

@@ -1,8 +1,12 @@
 //! Offset commits.
 //!
-//! The task that assigns queues spawns one [`run`] loop per broker. `PullConsumer` also commits on request and when it closes. Every commit holds the broker's commit lock, so a queue never has two commits in flight. A commit must not overwrite an operator's reset that the queue has not applied yet, so [`resets::check`] runs first whenever that could happen.
+//! The task that assigns queues spawns one [`run`] loop per broker. `PullConsumer` also commits on request
+//! and when it closes. Every commit holds the broker's commit lock, so a queue never has two commits in
+//! flight. A commit must not overwrite an operator's reset that the queue has not applied yet, so
+//! [`resets::check`] runs first whenever that could happen.
 //!
-//! Changed offsets are committed at every interval. Unchanged offsets are recommitted after a failed pull, and on the schedule in [`Repeats`].
+//! Changed offsets are committed at every interval. Unchanged offsets are recommitted after a failed pull,
+//! and on the schedule in [`Repeats`].
 
 use std::{
     collections::BTreeSet,
@@ -41,7 +45,8 @@ enum Scope {
 
 /// The schedule for recommitting unchanged offsets at one broker.
 struct Repeats {
-    /// When to recommit one offset per topic. After a reset the broker ignores this commit, which reveals the reset before an idle queue's long poll returns.
+    /// When to recommit one offset per topic. After a reset the broker ignores this commit, which reveals the
+    /// reset before an idle queue's long poll returns.
     next_sample: Instant,
     /// When to recommit all offsets, in case a broker or a replica has silently lost them.
     next_all: Instant,
@@ -77,7 +82,8 @@ fn repeat_all(fetcher: &Arc<Fetcher>, broker: &str) {
     }
 }
 
-/// The commit loop for the queues at `broker`. Each broker has its own loop, so that a slow broker does not delay the others. Runs until its owner cancels it.
+/// The commit loop for the queues at `broker`. Each broker has its own loop, so that a slow broker does not
+/// delay the others. Runs until its owner cancels it.
 pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
     let signals = fetcher.broker(&broker);
     let interval = fetcher.settings.commit_interval;
@@ -95,7 +101,8 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
             Some(_) | None => Scope::Leaving,
         };
         if signals.commits_soon.swap(false, Relaxed) {
-            // A reset usually affects all queues. The other queues learn of it when their commits are ignored.
+            // A reset usually affects all queues. The other queues learn of it when their commits are
+            // ignored.
             repeats.next_all = now;
             next_commit = Some(earlier(next_commit, Instant::now() + EARLY_COMMIT));
         }
@@ -137,7 +144,8 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     results
 }
 
-/// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled independently, so an unresponsive broker does not keep other results from being recorded.
+/// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled
+/// independently, so an unresponsive broker does not keep other results from being recorded.
 pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
     boxed(async move {
         let at_broker = async |broker: Arc<str>| {
@@ -192,7 +200,8 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
     is_due.then_some(offset)
 }
 
-/// A commit in flight. Dropping it marks every unrecorded outcome as unknown, which makes commits cancel safe, and wakes the task that releases queues.
+/// A commit in flight. Dropping it marks every unrecorded outcome as unknown, which makes commits cancel
+/// safe, and wakes the task that releases queues.
 struct Commit {
     offsets: Vec<(Queue, i64)>,
     /// Whether a queue was left out because its offset must first be read from the master.
@@ -206,7 +215,8 @@ impl Commit {
         let mut is_postponed = false;
         let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
-            // After an outage, a commit waits longer for a connection than the preceding read, so it could reach the broker although the read did not. Regular commits therefore wait for the read.
+            // After an outage, a commit waits longer for a connection than the preceding read, so it could
+            // reach the broker although the read did not. Regular commits therefore wait for the read.
             let is_regular = scope == Scope::Regular && !fetcher.store.lacks_master(&queue.name);
             let send = |state: &mut QueueState| {
                 let may_wait = is_regular && state.phase() == Phase::Active;
@@ -286,7 +296,8 @@ const EARLY_COMMIT: Duration = Duration::from_millis(200);
 const COMMIT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often one unchanged offset per topic is recommitted, to detect a reset without a request per queue.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-/// How often all unchanged offsets are recommitted. Brokers persist offsets only every 5 s, so a broker that is killed loses its most recent commits.
+/// How often all unchanged offsets are recommitted. Brokers persist offsets only every 5 s, so a broker that
+/// is killed loses its most recent commits.
 const RECOMMIT_INTERVAL: Duration = Duration::from_secs(60);
 // Each full recommit restarts the sample timer, which would otherwise never expire.
 const _: () = assert!(SAMPLE_INTERVAL.as_millis() < RECOMMIT_INTERVAL.as_millis());

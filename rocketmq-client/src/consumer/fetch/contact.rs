@@ -1,6 +1,8 @@
-//! Tracks whether a server has responded to a topic's pulls continuously, and so cannot have restarted. `fetch::loss` skips its check before a pull while this *contact* lasts.
+//! Tracks whether a server has responded to a topic's pulls continuously, and so cannot have restarted.
+//! `fetch::loss` skips its check before a pull while this *contact* lasts.
 //!
-//! All of the topic's queues at one broker share the evidence. On a saturated link they take turns, so each queue alone would see a gap before every pull.
+//! All of the topic's queues at one broker share the evidence. On a saturated link they take turns, so each
+//! queue alone would see a gap before every pull.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

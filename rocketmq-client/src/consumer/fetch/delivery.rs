@@ -1,6 +1,8 @@
 //! A pulled message in progress, and how it is *settled*: acked, retried, dead-lettered or returned.
 //!
-//! `fetch::receive` creates a [`Fetched`], and the application or a handler's worker settles it. The message carries a ticket from the buffer, which is returned exactly once. If nothing else returns the ticket, `Drop` does. A retry *in place* puts the message back into the local buffer, not into the retry topic.
+//! `fetch::receive` creates a [`Fetched`], and the application or a handler's worker settles it. The message
+//! carries a ticket from the buffer, which is returned exactly once. If nothing else returns the ticket,
+//! `Drop` does. A retry *in place* puts the message back into the local buffer, not into the retry topic.
 
 use std::{
     ops::Deref,
@@ -31,12 +33,14 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// A message that has left the buffer. The queue's committed offset cannot pass it until it is finished. If this value is dropped before it reaches the application, the message returns to the buffer.
+/// A message that has left the buffer. The queue's committed offset cannot pass it until it is finished. If
+/// this value is dropped before it reaches the application, the message returns to the buffer.
 pub(crate) struct Fetched {
     message: ReceivedMessage,
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) ticket: Ticket,
-    /// Whether the ticket was returned. Relaxed ordering is enough: every change is a swap, and the flag guards no other data.
+    /// Whether the ticket was returned. Relaxed ordering is enough: every change is a swap, and the flag
+    /// guards no other data.
     has_ended: AtomicBool,
     holder: Holder,
     traced: Option<Box<TracedProcessing>>,
@@ -91,7 +95,8 @@ impl Fetched {
         !self.fetcher.window.read(|buffer| buffer.may_process(self.ticket.queue, now))
     }
 
-    /// Marks the message as processed. Returns whether the consumer still owned the queue. Only the first call affects the offset.
+    /// Marks the message as processed. Returns whether the consumer still owned the queue. Only the first
+    /// call affects the offset.
     pub(crate) fn ack(&self) -> bool {
         self.fetcher.deliveries.outcomes.add_success();
         if let Some(began) = self.began {
@@ -103,7 +108,8 @@ impl Fetched {
         self.finish(Ok(()))
     }
 
-    /// Marks the message as failed. It is retried in place, or copied to the retry topic or the dead-letter queue.
+    /// Marks the message as failed. It is retried in place, or copied to the retry topic or the dead-letter
+    /// queue.
     pub(crate) async fn fail(mut self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
         if !self.record_failure(reason) {
             return Ok(());
@@ -126,7 +132,8 @@ impl Fetched {
         Ok(())
     }
 
-    /// Sends a copy to `destination`, and finishes the message once a broker has stored it. A consumer without a dead-letter queue skips the message instead.
+    /// Sends a copy to `destination`, and finishes the message once a broker has stored it. A consumer
+    /// without a dead-letter queue skips the message instead.
     fn send<'a>(
         &'a mut self,
         destination: Destination,
@@ -137,7 +144,8 @@ impl Fetched {
             let is_dead = matches!(destination, Destination::DeadLetters);
             let is_given_up = is_dead && !fetcher.settings.rules.has_dead_letters;
             if !is_given_up {
-                // If the queue was removed, its next owner receives the message, so a copy would be a duplicate.
+                // If the queue was removed, its next owner receives the message, so a copy would be a
+                // duplicate.
                 if self.read(|_| ()).is_none() {
                     return Ok(());
                 }
@@ -180,12 +188,14 @@ impl Fetched {
         Ok(())
     }
 
-    /// Returns an unprocessed message to the buffer, for redelivery after `pause`. This does not count as a failure.
+    /// Returns an unprocessed message to the buffer, for redelivery after `pause`. This does not count as a
+    /// failure.
     pub(crate) fn release(self, pause: Duration) {
         self.put_back(pause);
     }
 
-    /// Records a failure. Returns whether the message still has to be settled. A message delivered by an operator is not retried: the operator gets the result instead.
+    /// Records a failure. Returns whether the message still has to be settled. A message delivered by an
+    /// operator is not retried: the operator gets the result instead.
     fn record_failure(&mut self, reason: &str) -> bool {
         self.fetcher.deliveries.outcomes.add_failure(&self.message);
         if self.holder == Holder::Application {
@@ -203,7 +213,8 @@ impl Fetched {
         !*self.has_ended.get_mut()
     }
 
-    /// Finishes the message, and sends `result` to a waiting operator, if any. Returns whether the consumer still owned the queue.
+    /// Finishes the message, and sends `result` to a waiting operator, if any. Returns whether the consumer
+    /// still owned the queue.
     fn finish(&self, result: Result<(), &str>) -> bool {
         let finished = self.end(|queue| {
             queue.finish(self.ticket);
@@ -222,13 +233,15 @@ impl Fetched {
         self.put_back(delay);
     }
 
-    /// Returns the message to the buffer, for redelivery after `pause`. Does nothing if the ticket was already returned.
+    /// Returns the message to the buffer, for redelivery after `pause`. Does nothing if the ticket was
+    /// already returned.
     fn put_back(&self, pause: Duration) {
         let due = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.end(|queue| queue.repeat(self.ticket, self.message.clone().into(), due));
     }
 
-    /// Returns the ticket by applying `end` to the queue. `None` if the ticket was already returned or the queue was removed.
+    /// Returns the ticket by applying `end` to the queue. `None` if the ticket was already returned or the
+    /// queue was removed.
     fn end<T>(&self, end: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
         if self.has_ended.swap(true, Relaxed) {
             return None;
@@ -244,7 +257,8 @@ impl Fetched {
         self.fetcher.window.read(|buffer| buffer.get(self.ticket.queue).map(read))
     }
 
-    /// Fails a message that the application dropped. It is retried in place, because `Drop` cannot wait for a broker.
+    /// Fails a message that the application dropped. It is retried in place, because `Drop` cannot wait for a
+    /// broker.
     fn fail_dropped(&mut self) {
         if !self.record_failure(DROPPED) || self.is_revoked() {
             // If the ticket is still outstanding, `drop` returns it.
@@ -306,5 +320,6 @@ impl Deref for Fetched {
 const DROPPED: &str = "it was dropped without an outcome";
 /// The default delay before a retry in place. The Java client uses the same value.
 const DEFAULT_DELAY: Duration = Duration::from_secs(1);
-/// The delay before a retry in place when no broker accepted the message's copy. The Java client uses the same value.
+/// The delay before a retry in place when no broker accepted the message's copy. The Java client uses the
+/// same value.
 const SEND_BACK_PAUSE: Duration = Duration::from_secs(5);

@@ -1,6 +1,8 @@
 //! The state shared by the handles, tasks and deliveries of a pull or group consumer.
 //!
-//! The consumer's builder creates the [`Fetcher`]. All queue state is in its buffer, under the window's lock. Tasks access one queue through a [`Queue`] handle. The closures passed to `read` and `update` run under that lock, so they must not block, call application code or access the buffer again.
+//! The consumer's builder creates the [`Fetcher`]. All queue state is in its buffer, under the window's lock.
+//! Tasks access one queue through a [`Queue`] handle. The closures passed to `read` and `update` run under
+//! that lock, so they must not block, call application code or access the buffer again.
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +61,8 @@ pub(crate) struct Fetcher {
     pub(super) verified: VerifiedBrokers,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
-    /// Cancelled when a closing group member must stop the handlers that are still running after their queues were released.
+    /// Cancelled when a closing group member must stop the handlers that are still running after their queues
+    /// were released.
     pub(crate) stopping: CancellationToken,
     /// The main task, which owns all other tasks of the consumer.
     pub(crate) task: RestartableTask,
@@ -91,7 +94,8 @@ pub(crate) struct QueueSource {
     pub(crate) file: Option<Arc<OffsetFile>>,
 }
 
-/// A handle to one queue in the buffer. Cheap to clone. Once the queue is removed, the methods that access its state return `None`.
+/// A handle to one queue in the buffer. Cheap to clone. Once the queue is removed, the methods that access
+/// its state return `None`.
 #[derive(Clone)]
 pub(crate) struct Queue {
     pub(crate) fetcher: Arc<Fetcher>,
@@ -144,7 +148,8 @@ impl Fetcher {
         let topic = |topic: ConsumerSettings| {
             let monitor = consumer.topic(topic.monitor_settings(&client, queues.as_deref()));
             let rule = StartRule {
-                // The retry topic starts at 0, as in the Java client. Querying its first offset would need an extra permission.
+                // The retry topic starts at 0, as in the Java client. Querying its first offset would need an
+                // extra permission.
                 position: if monitor.settings.is_optional {
                     QueuePosition::Offset(0)
                 } else {
@@ -228,7 +233,8 @@ impl Fetcher {
         queues.into_iter().for_each(|queue| self.update(|buffer| buffer.set_paused(queue, is_paused)));
     }
 
-    /// Stops pulling. The buffer is closed before the tasks are notified, so that the shutdown report counts every queue they release.
+    /// Stops pulling. The buffer is closed before the tasks are notified, so that the shutdown report counts
+    /// every queue they release.
     pub(crate) fn close(&self) {
         self.update(|buffer| buffer.close(Phase::Draining));
         self.closing.cancel();
@@ -236,7 +242,9 @@ impl Fetcher {
         self.deliveries.handlers.close();
     }
 
-    /// Drains this consumer during the client's shutdown. `shut_down` must close the consumer and wait for it to stop. The returned future also waits for the messages that the application holds, and reports them together with the handlers' messages.
+    /// Drains this consumer during the client's shutdown. `shut_down` must close the consumer and wait for it
+    /// to stop. The returned future also waits for the messages that the application holds, and reports them
+    /// together with the handlers' messages.
     pub(crate) fn drain_with<F: Future, S: FnOnce() -> F>(
         self: Arc<Self>,
         bound: Duration,
@@ -262,7 +270,8 @@ impl Fetcher {
         }
     }
 
-    /// Wraps the main task, to warn about uncommitted acks if its runtime drops it. The queues then stay in the buffer for a restarted main task, but there may never be one.
+    /// Wraps the main task, to warn about uncommitted acks if its runtime drops it. The queues then stay in
+    /// the buffer for a restarted main task, but there may never be one.
     pub(crate) fn guard_acks<F: Future<Output = ()>>(
         self: &Arc<Self>,
         main: F,
@@ -349,7 +358,8 @@ impl Queue {
         self.fetcher.update(|buffer| buffer.update(self.id, change))
     }
 
-    /// Waits until `check` returns a value. `check` runs again whenever the epoch, phase or pause state changes. Returns `None` once the queue is removed. Cancel safe.
+    /// Waits until `check` returns a value. `check` runs again whenever the epoch, phase or pause state
+    /// changes. Returns `None` once the queue is removed. Cancel safe.
     pub(super) async fn until<T>(&self, check: impl Fn(&QueueState) -> Option<T>) -> Option<T> {
         loop {
             // Register before checking, so that a change in between is not missed.

@@ -45,7 +45,8 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
         Self { name, function: Arc::new(function) }
     }
 
-    /// Calls the function until it succeeds, with backoff. Failures and slow calls appear in the consumer's status and in the log.
+    /// Calls the function until it succeeds, with backoff. Failures and slow calls appear in the consumer's
+    /// status and in the log.
     pub(crate) async fn call(&self, argument: A, context: HookContext<'_>) -> T {
         let report = |reason: String| {
             let queue = context.queue.clone();
@@ -80,5 +81,6 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
     }
 }
 
-/// The interval at which a call that is still running is reported, so that a stalled queue is explained long before the timeout.
+/// The interval at which a call that is still running is reported, so that a stalled queue is explained long
+/// before the timeout.
 const SLOW_CALL: Duration = Duration::from_secs(3);

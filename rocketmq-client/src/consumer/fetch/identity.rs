@@ -1,8 +1,11 @@
 //! Verifies that a new connection reaches the broker listed in the cached route.
 //!
-//! Brokers in containers can swap addresses when they restart. While no name server is reachable, the cached route then leads to another broker, which serves its own queue with the same id. Its responses would corrupt our position, and our commits would skip its messages.
+//! Brokers in containers can swap addresses when they restart. While no name server is reachable, the cached
+//! route then leads to another broker, which serves its own queue with the same id. Its responses would
+//! corrupt our position, and our commits would skip its messages.
 //!
-//! The puller therefore accepts responses from a connection, and the offset store sends requests over it, only if one of these is true:
+//! The puller therefore accepts responses from a connection, and the offset store sends requests over it,
+//! only if one of these is true:
 //!
 //! - A name server has just confirmed the address.
 //! - The server returns the newest message that the consumer has read from that broker.
@@ -51,7 +54,8 @@ pub(super) async fn trusts_pulls(target: &PullTarget<'_>) -> bool {
     matches!(verify(fetcher, name, &target.peer, connection).await, Ok(true))
 }
 
-/// Whether `peer` is the master or a replica of the queue's broker. A positive result is cached for the lifetime of `connection`.
+/// Whether `peer` is the master or a replica of the queue's broker. A positive result is cached for the
+/// lifetime of `connection`.
 async fn verify(
     fetcher: &Arc<Fetcher>,
     queue: &MessageQueue,
@@ -95,7 +99,8 @@ async fn is_same_broker(
     has_message
 }
 
-/// Whether a name server listed `peer` for this broker so recently that no other broker can have started at that address.
+/// Whether a name server listed `peer` for this broker so recently that no other broker can have started at
+/// that address.
 async fn is_in_recent_route(fetcher: &Fetcher, queue: &MessageQueue, peer: &Peer) -> bool {
     let Some(route) = fetcher.client.routes.recent(queue.shared_topic(), MAX_GAP).await else { return false };
     let brokers = route.broker_datas.iter().filter(|broker| broker.broker_name == queue.broker());
@@ -135,7 +140,8 @@ impl KnownMessage {
         };
         let found = match target.peek(message.offset, &MessageFilter::All).await {
             Ok((status, response)) => Ok(Origin::of(status, &response, message.offset)),
-            // The caller's own request would fail in the same way, so let the caller report the error and retry.
+            // The caller's own request would fail in the same way, so let the caller report the error and
+            // retry.
             Err(error) if error.certainty() == Certainty::NotSent => return Err(error),
             Err(error) => Err(error),
         };

@@ -1,4 +1,5 @@
-//! Supplies the [load sampler](load) with the fetch engine's lag and bottlenecks. The consumer runs this alongside its queue assignment.
+//! Supplies the [load sampler](load) with the fetch engine's lag and bottlenecks. The consumer runs this
+//! alongside its queue assignment.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +20,8 @@ use crate::{
     offsets::Offsets,
 };
 
-/// Keeps the consumer's load report up to date. `awaits_queue` returns whether another member still holds a queue that is assigned to this member. Never returns.
+/// Keeps the consumer's load report up to date. `awaits_queue` returns whether another member still holds a
+/// queue that is assigned to this member. Never returns.
 pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool) {
     let observe = || {
         let mut observation = Observation {
@@ -72,7 +74,8 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
         if first_unfinished.is_some() || wait.is_some() {
             let lag = queue.lag().unwrap_or(0);
             let overtaken = match (&fetcher.settings.order, first_unfinished) {
-                // In queue order, later messages in progress belong to the same batch, so none has overtaken the first.
+                // In queue order, later messages in progress belong to the same batch, so none has overtaken
+                // the first.
                 (Order::Queue, _) | (_, None) => 0,
                 (_, Some(offset)) => queue.tracker.begun_after(offset),
             };
@@ -93,7 +96,8 @@ pub(crate) fn listed_lag(queue: &QueueState, fetcher: &Fetcher) -> Option<u64> {
     Some(if lag > 0 && fetcher.client.routes.lacks_broker(&queue.name) { 0 } else { lag })
 }
 
-/// What an active queue's next messages are waiting for, and the first blocked offset if known. `None` if there are no such messages, or if they only need a receiver.
+/// What an active queue's next messages are waiting for, and the first blocked offset if known. `None` if
+/// there are no such messages, or if they only need a receiver.
 fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<i64>)> {
     if queue.is_paused() {
         return if queue.lag()? > 0 { Some((Bottleneck::Pause, None)) } else { None };
@@ -112,7 +116,8 @@ fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<
     Some((if is_pulling { Bottleneck::Broker } else { Bottleneck::Unknown }, None))
 }
 
-/// Periodically queries the end offset of queues that are not being pulled. Pull responses normally report it, but the lag matters most when a queue is paused, full or stuck.
+/// Periodically queries the end offset of queues that are not being pulled. Pull responses normally report
+/// it, but the lag matters most when a queue is paused, full or stuck.
 async fn measure_stalled(fetcher: &Arc<Fetcher>) {
     // Failures are not logged: without permission for this query, the lag simply keeps its last value.
     let offsets = Offsets::internal(Arc::clone(&fetcher.client)).unlogged().with_replicas();
@@ -139,7 +144,8 @@ async fn measure_stalled(fetcher: &Arc<Fetcher>) {
     }
 }
 
-/// How often the lag of stalled queues is measured. It is also how long a pull may outlast its poll time before its queue counts as stalled.
+/// How often the lag of stalled queues is measured. It is also how long a pull may outlast its poll time
+/// before its queue counts as stalled.
 const LAG_INTERVAL: Duration = Duration::from_secs(10);
 // A pull that the broker still holds must not look like a stall.
 const _: () = assert!(LAG_INTERVAL.as_millis() > HOLD_INTERVAL.as_millis());

@@ -1,15 +1,22 @@
 //! Detects that a queue has lost messages at its broker, and decides where to resume.
 //!
-//! After a crash or an election, or when a topic is recreated, new messages reuse the offsets of lost messages. A consumer that continued at its old offset would skip them. The puller looks for four signs:
+//! After a crash or an election, or when a topic is recreated, new messages reuse the offsets of lost
+//! messages. A consumer that continued at its old offset would skip them. The puller looks for four signs:
 //!
 //! 1. The offset is before the start of the queue, because messages have expired. Every response shows this.
 //! 2. The offset is past the end of the queue. Every response shows this too.
-//! 3. A different message is stored at the last pulled offset. [`LossWatch::before_pull`] checks this when *contact* was broken: after a failure, a change of server, or a long pause between pulls.
-//! 4. The queue contains no message as old as one that was pulled. [`LossWatch::run`] checks this every few seconds after new messages, if the queue starts at offset 0.
+//! 3. A different message is stored at the last pulled offset. [`LossWatch::before_pull`] checks this when
+//!    *contact* was broken: after a failure, a change of server, or a long pause between pulls.
+//! 4. The queue contains no message as old as one that was pulled. [`LossWatch::run`] checks this every few
+//!    seconds after new messages, if the queue starts at offset 0.
 //!
-//! The fourth check catches a topic that is recreated and grows past the old offset during a single pull, in which case no request fails. The queues at one broker [share](super::topic_age) this check. A response counts as evidence only after its server's [`identity`] is verified.
+//! The fourth check catches a topic that is recreated and grows past the old offset during a single pull, in
+//! which case no request fails. The queues at one broker [share](super::topic_age) this check. A response
+//! counts as evidence only after its server's [`identity`] is verified.
 //!
-//! In the first case, the queue resumes at the oldest stored message. Otherwise it resumes at the first message stored after the lost one. If the consumer has not pulled any message yet, [`first_after_outage`] decides. Both searches read messages with pulls, so they need no extra permission.
+//! In the first case, the queue resumes at the oldest stored message. Otherwise it resumes at the first
+//! message stored after the lost one. If the consumer has not pulled any message yet, [`first_after_outage`]
+//! decides. Both searches read messages with pulls, so they need no extra permission.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -47,7 +54,8 @@ use crate::{
     runtime::{futures::boxed, sync::Mutex, time::Backoff},
 };
 
-/// Watches one queue for lost messages. The puller's task owns it, and uses it concurrently from the pull loop and from [`run`](Self::run).
+/// Watches one queue for lost messages. The puller's task owns it, and uses it concurrently from the pull
+/// loop and from [`run`](Self::run).
 pub(super) struct LossWatch<'a> {
     queue: &'a Queue,
     known: Mutex<KnownMessages>,
@@ -58,13 +66,16 @@ pub(super) struct LossWatch<'a> {
 #[derive(Clone, Debug, Default)]
 struct KnownMessages {
     seek: Option<Epoch>,
-    /// The store time of the first pulled message. Earlier checks showed that the topic was not recreated between that message and `checked`.
+    /// The store time of the first pulled message. Earlier checks showed that the topic was not recreated
+    /// between that message and `checked`.
     first_stored_at: Option<SystemTime>,
     /// The last message that was pulled.
     last: Option<StoredMessage>,
-    /// The last message up to which a loss is ruled out. If the queue still contains it, nothing was lost up to `last` either.
+    /// The last message up to which a loss is ruled out. If the queue still contains it, nothing was lost up
+    /// to `last` either.
     checked: Option<StoredMessage>,
-    /// Whether the broker refused the check before a pull. The periodic check must then reread `checked`; a search by time is not enough.
+    /// Whether the broker refused the check before a pull. The periodic check must then reread `checked`; a
+    /// search by time is not enough.
     needs_read: bool,
     /// The server and the time of the last response, if no request has failed since.
     contact: Option<(Peer, Instant)>,
@@ -155,7 +166,8 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Repositions the queue when `offset` is outside the range in the master's `response`, or when the message before `offset` is gone.
+    /// Repositions the queue when `offset` is outside the range in the master's `response`, or when the
+    /// message before `offset` is gone.
     pub(super) async fn recover(
         &self,
         target: &PullTarget<'_>,
@@ -203,7 +215,8 @@ impl<'a> LossWatch<'a> {
 
     /// Rewinds from `offset` to `next_offset`, or to the first unfinished message if that is earlier.
     async fn rewind(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        // The seek discards buffered messages, which may be the only copies left. Let receivers take them first.
+        // The seek discards buffered messages, which may be the only copies left. Let receivers take them
+        // first.
         while self.queue.buffered() > 0 {
             sleep(MIN_PAUSE).await;
         }
@@ -231,7 +244,8 @@ struct Searches {
 
 /// The periodic checks, which run concurrently with the pull loop.
 impl LossWatch<'_> {
-    /// Periodically checks the messages pulled since the previous round. A failed check is retried in the next round. Never returns.
+    /// Periodically checks the messages pulled since the previous round. A failed check is retried in the
+    /// next round. Never returns.
     pub(super) async fn run(&self) {
         let mut remembered = None;
         let mut searches = Searches { next: Instant::now(), pauses: SEARCH_PAUSES };
@@ -251,7 +265,8 @@ impl LossWatch<'_> {
         }
     }
 
-    /// Gives a queue that has pulled nothing since `seek` a message to compare with, by reading the message just before the pull offset. Returns `None` if the call should be retried.
+    /// Gives a queue that has pulled nothing since `seek` a message to compare with, by reading the message
+    /// just before the pull offset. Returns `None` if the call should be retried.
     async fn remember_previous(&self, seek: Option<Epoch>) -> Option<()> {
         let (next, idle_since) =
             self.queue.read(|state| (state.cursor.next_offset(), state.activity.idle_since))?;
@@ -277,7 +292,8 @@ impl LossWatch<'_> {
         Some(())
     }
 
-    /// Checks whether the queue still contains `before.checked`, and interrupts the puller if not. Returns `None` if there was no usable result.
+    /// Checks whether the queue still contains `before.checked`, and interrupts the puller if not. Returns
+    /// `None` if there was no usable result.
     async fn check(&self, before: KnownMessages, searches: &mut Searches) -> Option<()> {
         let checked = before.checked?;
         let master = PullTarget::master(self.queue)?;
@@ -324,7 +340,8 @@ impl LossWatch<'_> {
     }
 }
 
-/// Whether the topic was certainly not recreated since `checked`. Queries the master, unless another queue's recent result already proves it.
+/// Whether the topic was certainly not recreated since `checked`. Queries the master, unless another queue's
+/// recent result already proves it.
 async fn is_same_topic(
     master: &PullTarget<'_>,
     checked: StoredMessage,
@@ -346,9 +363,11 @@ async fn is_same_topic(
     Ok(is_same)
 }
 
-/// Whether the master stores a message at least as old as `known`, in a queue that starts at offset 0. If so, the topic was not recreated.
+/// Whether the master stores a message at least as old as `known`, in a queue that starts at offset 0. If so,
+/// the topic was not recreated.
 ///
-/// The search returns no message, so hosted services do not bill for one. For a recreated queue, every broker version returns offset 0.
+/// The search returns no message, so hosted services do not bill for one. For a recreated queue, every broker
+/// version returns offset 0.
 async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Result<bool, OperationError> {
     let Queue { fetcher, name, .. } = master.queue;
     let topic = fetcher.client.routes.namespace().qualify(name.topic());
@@ -366,7 +385,8 @@ async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Res
     Ok(named > Some(0))
 }
 
-/// Rereads `known`. Returns the response if the queue ends before that message, or stores a different message at its offset.
+/// Rereads `known`. Returns the response if the queue ends before that message, or stores a different message
+/// at its offset.
 async fn is_gone(
     target: &PullTarget<'_>,
     known: StoredMessage,
@@ -392,5 +412,6 @@ async fn read_message(
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The pause between periodic checks. One check covers all messages pulled since the previous check.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a queue falls back to rereading messages after a search by time was refused or ignored. The first pause is short, because one missing response may be a transient fault.
+/// How long a queue falls back to rereading messages after a search by time was refused or ignored. The first
+/// pause is short, because one missing response may be a transient fault.
 const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));

@@ -1,8 +1,11 @@
 //! The task that pulls the messages of one queue.
 //!
-//! The task that assigns queues spawns one puller per queue. The puller works in steps. A step looks up the queue's offset, validates the filter, or waits for [capacity](demand) and pulls from the [chosen server](ServerChoice). The [`Pacer`] schedules the next step from the outcome.
+//! The task that assigns queues spawns one puller per queue. The puller works in steps. A step looks up the
+//! queue's offset, validates the filter, or waits for [capacity](demand) and pulls from the [chosen
+//! server](ServerChoice). The [`Pacer`] schedules the next step from the outcome.
 //!
-//! A seek, reset or hand-over starts a new *epoch* of the queue, which cancels the current step. Each pull holds a [`Credit`], a reservation of buffer capacity that is released on drop.
+//! A seek, reset or hand-over starts a new *epoch* of the queue, which cancels the current step. Each pull
+//! holds a [`Credit`], a reservation of buffer capacity that is released on drop.
 //!
 //! The same task runs the retry timers of failed messages, and the queue's [`LossWatch`].
 
@@ -58,7 +61,8 @@ use crate::{
     },
 };
 
-/// Returns the task for `queue`, which runs until the queue is released. The queue is registered with the status monitor immediately, before the task is first polled.
+/// Returns the task for `queue`, which runs until the queue is released. The queue is registered with the
+/// status monitor immediately, before the task is first polled.
 pub(crate) fn run(queue: Queue) -> BoxFuture<'static, ()> {
     let monitor = queue.topic().monitor.source(queue.name.shared_broker());
     boxed(async move {
@@ -97,7 +101,8 @@ struct Puller<'a> {
     end: Option<i64>,
     /// When the broker was last in the route.
     last_in_route: Instant,
-    /// The stored offset that `choose_start` overrode. It is kept for a log line until the chosen position is resolved to an offset.
+    /// The stored offset that `choose_start` overrode. It is kept for a log line until the chosen position is
+    /// resolved to an offset.
     overruled: Option<i64>,
 }
 
@@ -264,7 +269,8 @@ impl<'a> Puller<'a> {
         let options = options_with(self.monitor.poll_time(queue.topic().settings.poll_time));
         let target = PullTarget { queue, epoch, id, peer, is_proxy: queue.is_proxied(), options };
         let in_flight = InFlight::new(queue);
-        // A proxy may drop the response. That can be detected quickly only if the broker must respond at once.
+        // A proxy may drop the response. That can be detected quickly only if the broker must respond at
+        // once.
         let expects_backlog_at_proxy = target.is_proxy && backlog.is_some();
         // A trial reserves buffer capacity, which a held request would keep from the other queues.
         let may_be_held = !credit.is_trial && !expects_backlog_at_proxy;
@@ -353,7 +359,8 @@ impl<'a> Puller<'a> {
         self.filter == FilterState::Valid && self.loss.has_contact(&target.peer)
     }
 
-    /// Pulls with several requests in flight, until the pipeline is empty, a request fails, or the preferred server changes. `chosen` is when the server in `target` was selected.
+    /// Pulls with several requests in flight, until the pipeline is empty, a request fails, or the preferred
+    /// server changes. `chosen` is when the server in `target` was selected.
     async fn pull_backlog(
         &mut self,
         target: &PullTarget<'_>,
@@ -373,7 +380,8 @@ impl<'a> Puller<'a> {
             self.responded(&response, chosen);
             self.pacer.record_progress();
             self.add(target, pulled, &response, round_trip);
-            // Release the reservation only now, or another queue could claim the capacity that these messages use.
+            // Release the reservation only now, or another queue could claim the capacity that these messages
+            // use.
             drop(credit);
             chosen = Instant::now();
             match self.server(chosen) {
@@ -461,7 +469,8 @@ impl<'a> Puller<'a> {
         StepEnd::Progress
     }
 
-    /// Sends one pull, along with any loss or filter check that is due. Also returns `OffsetInvalid` if the previously pulled message was lost or replaced.
+    /// Sends one pull, along with any loss or filter check that is due. Also returns `OffsetInvalid` if the
+    /// previously pulled message was lost or replaced.
     async fn request(
         &mut self,
         target: &PullTarget<'_>,

@@ -56,7 +56,8 @@ fn stored(entry: &BufferEntry) -> Option<StoredMessage> {
 
 /// Returns the entries and the offset for the next pull.
 ///
-/// A record with an invalid length hides all records after it. The next pull therefore starts at that record, or just after it if it is the first in the response.
+/// A record with an invalid length hides all records after it. The next pull therefore starts at that record,
+/// or just after it if it is the first in the response.
 fn read_packed(
     messages: impl Iterator<Item = Result<PackedMessage, CorruptMessage>>,
     queue: &MessageQueue,
@@ -146,7 +147,8 @@ mod tests {
         })
     }
 
-    /// Decodes `records` as the response to a pull from offset 5 with next offset 20. Returns the messages' offsets and the offset for the next pull.
+    /// Decodes `records` as the response to a pull from offset 5 with next offset 20. Returns the messages'
+    /// offsets and the offset for the next pull.
     fn offsets(records: &[Vec<u8>]) -> (Vec<i64>, i64) {
         let (messages, next_offset) = read(records.concat().into(), &queue(), 5, &response(None));
         (messages.iter().map(ReceivedMessage::queue_offset).collect(), next_offset)

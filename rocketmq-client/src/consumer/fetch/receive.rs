@@ -2,12 +2,17 @@
 //!
 //! The generic `receive` and `run` loops in `consumer::delivery` call this module through two traits:
 //!
-//! - [`DeliverySource`] takes messages from the buffer. It runs in the application's task and never fetches: the pullers fill the buffer in the background.
-//! - [`Supervisor`] runs in a handler's worker. It cancels the handler if the queue is released or reset, and acks or fails the message afterwards.
+//! - [`DeliverySource`] takes messages from the buffer. It runs in the application's task and never fetches:
+//!   the pullers fill the buffer in the background.
+//! - [`Supervisor`] runs in a handler's worker. It cancels the handler if the queue is released or reset, and
+//!   acks or fails the message afterwards.
 //!
-//! Each message taken is wrapped in a [`Fetched`] with a [`Ticket`], which identifies it to the buffer. Dropping a `Fetched` that has not reached the application returns the message to the buffer. This is what makes receiving cancel safe.
+//! Each message taken is wrapped in a [`Fetched`] with a [`Ticket`], which identifies it to the buffer.
+//! Dropping a `Fetched` that has not reached the application returns the message to the buffer. This is what
+//! makes receiving cancel safe.
 //!
-//! A *draining* queue is being given up. It may still deliver messages that later messages have overtaken, so that its next owner gets no duplicates.
+//! A *draining* queue is being given up. It may still deliver messages that later messages have overtaken, so
+//! that its next owner gets no duplicates.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -45,7 +50,8 @@ use crate::{
     observe::ConsumerObserver,
 };
 
-/// The receivers' view of a consumer's buffer. Each receive first calls `ensure_running`, which starts the consumer's tasks if necessary.
+/// The receivers' view of a consumer's buffer. Each receive first calls `ensure_running`, which starts the
+/// consumer's tasks if necessary.
 pub(crate) struct FetchSource<'a, F> {
     pub(crate) fetcher: &'a Arc<Fetcher>,
     pub(crate) ensure_running: F,
@@ -102,7 +108,8 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     async fn begin_batch(&self, receiver: Receiver, batch: &mut Batch<Fetched>) -> Result<(), ReceiveError> {
         let fetcher = self.fetcher;
         let size = batch.max.get();
-        // An ordered batch comes from one queue, whose share of the buffer may have to grow. An update wakes all waiting batches, so check with a read first.
+        // An ordered batch comes from one queue, whose share of the buffer may have to grow. An update wakes
+        // all waiting batches, so check with a read first.
         if fetcher.settings.is_ordered() && fetcher.window.read(|buffer| buffer.should_grow_for(size)) {
             fetcher.update(|buffer| buffer.grow_for(size));
         }
@@ -110,10 +117,12 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         Ok(())
     }
 
-    /// Removes stale messages from `batch` and adds ready ones. Returns whether the batch should wait for more.
+    /// Removes stale messages from `batch` and adds ready ones. Returns whether the batch should wait for
+    /// more.
     fn fill(&self, batch: &mut Batch<Fetched>) -> bool {
         let fetcher = self.fetcher;
-        // The phase of a message's queue, or `None` if the message is stale: its queue was repositioned, paused or given up while the batch was waiting.
+        // The phase of a message's queue, or `None` if the message is stale: its queue was repositioned,
+        // paused or given up while the batch was waiting.
         let phase = |buffer: &Buffer, message: &Fetched| match buffer.get(message.ticket.queue) {
             Some(queue) if queue.is_current(message.ticket) => Some(queue.phase()),
             Some(_) | None => None,
@@ -121,7 +130,8 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         let phases = fetcher.window.read(|buffer| Vec::from_iter(batch.iter().map(|it| phase(buffer, it))));
         let mut in_batch_order = phases.iter();
         let stale = batch.extract(|_| in_batch_order.next() == Some(&None));
-        // `Fetched::drop` returns each message to the buffer. It takes the buffer's lock, so this cannot be done inside the `read` above.
+        // `Fetched::drop` returns each message to the buffer. It takes the buffer's lock, so this cannot be
+        // done inside the `read` above.
         drop(stale);
         if fetcher.settings.is_ordered() {
             while fetcher.fill_in_order(batch) {}
@@ -129,7 +139,8 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 return false;
             }
         } else {
-            // An error stays in the buffer for the next receive. A started batch does not wait for the rate limit; its messages delay later receives instead.
+            // An error stays in the buffer for the next receive. A started batch does not wait for the rate
+            // limit; its messages delay later receives instead.
             let is_message = |content: &EntryContent| !matches!(content, EntryContent::Failure(_));
             let now = Instant::now();
             while !batch.is_full()
@@ -145,7 +156,8 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         !fetcher.holds_span(batch)
     }
 
-    /// For an ordered batch from a queue that has caught up, the wait counts from when the messages arrived. They have already waited while batches from other queues were filling.
+    /// For an ordered batch from a queue that has caught up, the wait counts from when the messages arrived.
+    /// They have already waited while batches from other queues were filling.
     fn batch_deadline(&self, first: &Fetched, wait: Duration) -> Option<Instant> {
         let since = self.fetcher.window.read(|buffer| buffer.get(first.ticket.queue)?.caught_up_since());
         match since {
@@ -193,7 +205,8 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
 }
 
 impl Fetcher {
-    /// Takes the next message or queue error without waiting. Returns `None` if nothing is ready, or if the rate limit does not allow a message yet.
+    /// Takes the next message or queue error without waiting. Returns `None` if nothing is ready, or if the
+    /// rate limit does not allow a message yet.
     fn try_next(self: &Arc<Self>) -> Option<Result<Fetched, ReceiveError>> {
         let now = Instant::now();
         // Messages from a draining queue bypass the rate limit, because a hand-over is waiting for them.
@@ -209,7 +222,8 @@ impl Fetcher {
         }
     }
 
-    /// Runs `take` under the buffer's lock, and sends the resulting signals after unlocking. The closure's second argument says whether the rate limit allows a message at `now`.
+    /// Runs `take` under the buffer's lock, and sends the resulting signals after unlocking. The closure's
+    /// second argument says whether the rate limit allows a message at `now`.
     fn take<T>(&self, now: Instant, take: impl FnOnce(&mut Buffer, bool) -> Option<T>) -> Option<T> {
         let mut signals = DueSignals::default();
         let output = self.window.take(now, |buffer, is_due| {
@@ -221,7 +235,8 @@ impl Fetcher {
         output
     }
 
-    /// Unpacks an entry taken from the buffer into a message or an error, outside the lock. An unreadable message is reported and finished, and yields `None`.
+    /// Unpacks an entry taken from the buffer into a message or an error, outside the lock. An unreadable
+    /// message is reported and finished, and yields `None`.
     fn open(
         self: &Arc<Self>,
         (ticket, content): (Ticket, EntryContent),
@@ -241,12 +256,14 @@ impl Fetcher {
             }
             EntryContent::Failure(error) => Some(*error),
         };
-        // No `Fetched` owns the ticket, so it is returned here. The report comes first, so that no commit passes an unreported message.
+        // No `Fetched` owns the ticket, so it is returned here. The report comes first, so that no commit
+        // passes an unreported message.
         self.update(|buffer| buffer.update(ticket.queue, |queue| queue.finish(ticket)));
         failure.map(Err)
     }
 
-    /// Extends an ordered batch with messages from its queue. Returns true if the caller must call again, because skipping an unreadable message may have released an ordering key.
+    /// Extends an ordered batch with messages from its queue. Returns true if the caller must call again,
+    /// because skipping an unreadable message may have released an ordering key.
     fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
         let Some(first) = batch.iter().next().map(|it| it.ticket) else { return false };
         let now = Instant::now();
@@ -271,13 +288,15 @@ impl Fetcher {
             // This queue has caught up, while another queue could fill a whole batch.
             return true;
         }
-        // If this queue has no pull in flight and the other queues fill the buffer, no more messages can arrive.
+        // If this queue has no pull in flight and the other queues fill the buffer, no more messages can
+        // arrive.
         let is_idle =
             |buffer: &Buffer| buffer.get(id).is_some_and(|queue| queue.activity.idle_since.is_some());
         self.window.read(is_idle) && self.window.is_full()
     }
 
-    /// Whether a message in `batch` has stalled its queue at `max_span`. That queue cannot be pulled until the batch is processed.
+    /// Whether a message in `batch` has stalled its queue at `max_span`. That queue cannot be pulled until
+    /// the batch is processed.
     fn holds_span(&self, batch: &Batch<Fetched>) -> bool {
         if self.settings.max_span.is_none() {
             return false;
@@ -348,7 +367,8 @@ impl Supervisor for Fetcher {
         }
     }
 
-    /// Acks or fails a message after its handler has run. `in_progress` records the outcome when it is dropped.
+    /// Acks or fails a message after its handler has run. `in_progress` records the outcome when it is
+    /// dropped.
     async fn conclude(&self, delivery: Fetched, processed: &Processed, mut in_progress: InProgress) {
         let failure = match processed {
             // The handler was stopped. Dropping `delivery` returns the message to the buffer.
@@ -427,7 +447,8 @@ async fn stopped(delivery: &Fetched) {
         }
     }
     if fetcher.settings.lets_handlers_finish {
-        // The next owner receives the message anyway, and cancelling the handler would leave its work half done. Only the shutdown deadline stops it.
+        // The next owner receives the message anyway, and cancelling the handler would leave its work half
+        // done. Only the shutdown deadline stops it.
         fetcher.stopping.cancelled().await;
     }
 }

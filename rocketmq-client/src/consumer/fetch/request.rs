@@ -1,4 +1,5 @@
-//! Sends single pull requests to a master, a replica or a proxy, for the puller and for the loss and identity checks.
+//! Sends single pull requests to a master, a replica or a proxy, for the puller and for the loss and identity
+//! checks.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub(super) struct PullTarget<'a> {
 }
 
 impl<'a> PullTarget<'a> {
-    /// Targets the master, for checks outside the pull loop. `None` if the queue has no master or was removed.
+    /// Targets the master, for checks outside the pull loop. `None` if the queue has no master or was
+    /// removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
         let epoch = queue.read(|state| state.cursor.epoch())?;
@@ -59,7 +61,8 @@ impl<'a> PullTarget<'a> {
         }
     }
 
-    /// Long-polls for up to `messages` messages from `offset`. The broker holds the request while it has none.
+    /// Long-polls for up to `messages` messages from `offset`. The broker holds the request while it has
+    /// none.
     pub(super) async fn pull(&self, offset: i64, messages: usize) -> PullResult {
         let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
@@ -95,7 +98,8 @@ impl<'a> PullTarget<'a> {
         PullRequest { max_messages, ..self.queue.pull_request(offset, &self.queue.topic().settings.filter) }
     }
 
-    /// Sends a pull that is not a long poll. Behind a proxy, the pull is resent if a later probe gets its response first, because the proxy has then probably dropped the pull's response.
+    /// Sends a pull that is not a long poll. Behind a proxy, the pull is resent if a later probe gets its
+    /// response first, because the proxy has then probably dropped the pull's response.
     async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         if self.is_proxy {
             let send = || self.send_once(request.clone(), options);

@@ -3,11 +3,16 @@
 //! A consumer can learn of a reset in four ways:
 //!
 //! - Before version 5.2, the broker pushes the new offsets to each member. [`follow_pushed`] applies them.
-//! - Since 5.2, the broker reports the new offset in exactly one pull response. [`pull`] applies it, even if that pull was cancelled.
-//! - Since 5.2, the broker ignores commits until it has reported the reset. The commit loop then calls [`ask`], which pulls immediately.
-//! - With any version, the stored offset can differ from the last commit. The commit loop calls [`check`], which then pulls immediately. If that pull reports no reset, the [`verdict`] decides.
+//! - Since 5.2, the broker reports the new offset in exactly one pull response. [`pull`] applies it, even if
+//!   that pull was cancelled.
+//! - Since 5.2, the broker ignores commits until it has reported the reset. The commit loop then calls
+//!   [`ask`], which pulls immediately.
+//! - With any version, the stored offset can differ from the last commit. The commit loop calls [`check`],
+//!   which then pulls immediately. If that pull reports no reset, the [`verdict`] decides.
 //!
-//! The stored offset is polled for two kinds of queue. An *idle* queue sends no pulls, because it is full or paused. A *watched* queue may have an orphaned pull at the broker, from its previous owner or from a closed connection. The broker could report the reset to that pull, whose response nobody reads.
+//! The stored offset is polled for two kinds of queue. An *idle* queue sends no pulls, because it is full or
+//! paused. A *watched* queue may have an orphaned pull at the broker, from its previous owner or from a
+//! closed connection. The broker could report the reset to that pull, whose response nobody reads.
 
 mod verdict;
 
@@ -42,9 +47,11 @@ use crate::{
     runtime::futures::{BoxFuture, boxed, join_all},
 };
 
-/// Applies a reset that a broker pushed to the consumers. A queue that is not assigned yet will start at that offset.
+/// Applies a reset that a broker pushed to the consumers. A queue that is not assigned yet will start at that
+/// offset.
 ///
-/// The operator's tool also stores the offset, so the reset may already have been applied since the broker's request `arrived`.
+/// The operator's tool also stores the offset, so the reset may already have been applied since the broker's
+/// request `arrived`.
 pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: i64, arrived: Instant) {
     let moved_from = fetcher.update(|buffer| {
         let queue = buffer.find(&name).and_then(|id| buffer.get(id));
@@ -62,7 +69,9 @@ pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: 
     }
 }
 
-/// Sends `request` to the master at `peer`, and applies any reset that the response reports. If this future is dropped or times out, a spawned task does the same for the late response. `asked` is the queue's epoch when the pull was planned.
+/// Sends `request` to the master at `peer`, and applies any reset that the response reports. If this future
+/// is dropped or times out, a spawned task does the same for the late response. `asked` is the queue's epoch
+/// when the pull was planned.
 pub(super) async fn pull(
     queue: &Queue,
     asked: Epoch,
@@ -132,7 +141,8 @@ pub(super) const fn needs_check_before_commit(queue: &QueueState) -> bool {
     queue.stored.is_watched() || queue.stored.is_provisional || queue.stored.is_unread
 }
 
-/// Reads the stored offsets of `queues` from their masters, and handles unexpected values. All queues must belong to one consumer.
+/// Reads the stored offsets of `queues` from their masters, and handles unexpected values. All queues must
+/// belong to one consumer.
 ///
 /// The caller must hold the brokers' commit locks, so that no commit is in flight.
 pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
@@ -152,7 +162,8 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
                 // The response may have come from a replica.
                 return None;
             }
-            // Clear the flag even after a failure: a broker that refuses reads, or is too slow for them, must still get commits.
+            // Clear the flag even after a failure: a broker that refuses reads, or is too slow for them, must
+            // still get commits.
             queue.update(|state| state.stored.is_unread = false);
             Some(Reading { queue, offset: offset.ok()?, at, epoch: epoch? })
         });
@@ -257,7 +268,8 @@ fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
     }
 }
 
-/// How often the stored offset of an idle or watched queue is read. This bounds how long such a queue takes to notice a reset.
+/// How often the stored offset of an idle or watched queue is read. This bounds how long such a queue takes
+/// to notice a reset.
 pub(super) const RESET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time without a pull, a queue counts as idle.
 const MIN_IDLE: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! The fetch engine's settings, and the rules that distinguish the consumer kinds.
 //!
-//! The engine never checks which kind of consumer it serves. Each builder fills in [`Rules`], and the code checks the specific rule that it needs.
+//! The engine never checks which kind of consumer it serves. Each builder fills in [`Rules`], and the code
+//! checks the specific rule that it needs.
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
@@ -40,9 +41,11 @@ pub(crate) struct FetchSettings {
     pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
     pub(crate) commit_interval: Duration,
-    /// Whether the consumer leaves its group's offsets untouched: it never commits, and pulls as another group.
+    /// Whether the consumer leaves its group's offsets untouched: it never commits, and pulls as another
+    /// group.
     pub(crate) is_read_only: bool,
-    /// Whether handlers keep running after their queue is released, concurrently with its next owner. Otherwise they are cancelled.
+    /// Whether handlers keep running after their queue is released, concurrently with its next owner.
+    /// Otherwise they are cancelled.
     pub(crate) lets_handlers_finish: bool,
     pub(crate) retry: RetryPolicy,
 }
@@ -50,21 +53,28 @@ pub(crate) struct FetchSettings {
 /// Behaviour that is fixed by the consumer kind, and that the application cannot configure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// Whether each queue has one owner in the group at a time. An ordered consumer then needs the queue's lock.
+    /// Whether each queue has one owner in the group at a time. An ordered consumer then needs the queue's
+    /// lock.
     pub(crate) is_exclusive: bool,
-    /// Whether an unordered consumer sends failed messages to the retry topic. Otherwise they are retried from the local buffer.
+    /// Whether an unordered consumer sends failed messages to the retry topic. Otherwise they are retried
+    /// from the local buffer.
     pub(crate) has_retry_topic: bool,
-    /// Whether a message goes to the dead-letter queue after its last attempt. Otherwise it is logged and skipped.
+    /// Whether a message goes to the dead-letter queue after its last attempt. Otherwise it is logged and
+    /// skipped.
     pub(crate) has_dead_letters: bool,
-    /// Whether dropping a delivery counts as a failure. Otherwise the message holds back the committed offset, or is redelivered if the consumer is ordered.
+    /// Whether dropping a delivery counts as a failure. Otherwise the message holds back the committed
+    /// offset, or is redelivered if the consumer is ordered.
     pub(crate) drop_is_failure: bool,
-    /// Whether a draining queue still delivers messages that later messages have overtaken, so that its next owner gets no duplicates.
+    /// Whether a draining queue still delivers messages that later messages have overtaken, so that its next
+    /// owner gets no duplicates.
     pub(crate) fills_gaps: bool,
-    /// Whether pulls must stay within their queue's share of the buffer. For ordered consumers they always must.
+    /// Whether pulls must stay within their queue's share of the buffer. For ordered consumers they always
+    /// must.
     pub(crate) has_strict_shares: bool,
     /// Whether handler results and durations are recorded, for operators who query a member.
     pub(crate) keeps_statistics: bool,
-    /// Where a new group starts a queue whose first message is still in the broker's memory: at offset 0, or at the configured start position.
+    /// Where a new group starts a queue whose first message is still in the broker's memory: at offset 0, or
+    /// at the configured start position.
     pub(crate) young_queues: Uncommitted,
 }
 
@@ -144,7 +154,8 @@ impl Order {
         Self::Key(Arc::new(move |message| hash(key(message))))
     }
 
-    /// Builds an ordered consumer's buffer entry for `message`. A hash collision between keys only reduces concurrency.
+    /// Builds an ordered consumer's buffer entry for `message`. A hash collision between keys only reduces
+    /// concurrency.
     pub(super) fn entry(&self, message: BufferedMessage) -> BufferEntry {
         // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();

@@ -1,4 +1,5 @@
-//! Recent pull and processing rates, for operators' tools. Pullers and deliveries update the counters, and a group member samples them periodically. The atomic counters synchronise nothing.
+//! Recent pull and processing rates, for operators' tools. Pullers and deliveries update the counters, and a
+//! group member samples them periodically. The atomic counters synchronise nothing.
 
 use std::{
     collections::VecDeque,

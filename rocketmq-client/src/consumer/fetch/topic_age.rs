@@ -1,6 +1,7 @@
 //! Shares evidence of a topic's age among its queues at one broker, for the checks in `fetch::loss`.
 //!
-//! A broker deletes all queues of a topic together, so one search per round proves for all of them that the topic was not recreated.
+//! A broker deletes all queues of a topic together, so one search per round proves for all of them that the
+//! topic was not recreated.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +31,8 @@ pub(super) struct TopicAge {
 }
 
 impl TopicAges {
-    /// Locks the evidence for `broker`, waiting for any search by another queue. Returns `None` after `limit`, so that searches without a response do not block the queues one after another.
+    /// Locks the evidence for `broker`, waiting for any search by another queue. Returns `None` after
+    /// `limit`, so that searches without a response do not block the queues one after another.
     pub(super) async fn lock(
         &self,
         broker: &Arc<str>,

@@ -1,4 +1,5 @@
-//! Caches the results of broker [identity](super::identity) checks. A consumer's pullers and offset requests share the cache.
+//! Caches the results of broker [identity](super::identity) checks. A consumer's pullers and offset requests
+//! share the cache.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,12 +1,16 @@
-//! Estimates the pipeline depth: how many fetch requests must be in flight so that the application never waits for the network. Each task that requests messages owns one estimator.
+//! Estimates the pipeline depth: how many fetch requests must be in flight so that the application never
+//! waits for the network. Each task that requests messages owns one estimator.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Estimates twice the bandwidth-delay product of one queue or broker: the number of responses that the application consumes in two round trips.
+/// Estimates twice the bandwidth-delay product of one queue or broker: the number of responses that the
+/// application consumes in two round trips.
 ///
-/// The estimate doubles with each round trip while the network is the bottleneck. It stops growing when the application or the broker is the bottleneck, because the rate then stays constant. Only the shortest round trip is used, so queueing at the broker does not inflate the estimate.
+/// The estimate doubles with each round trip while the network is the bottleneck. It stops growing when the
+/// application or the broker is the bottleneck, because the rate then stays constant. Only the shortest round
+/// trip is used, so queueing at the broker does not inflate the estimate.
 #[derive(Debug, Default)]
 pub(crate) struct Depth {
     /// The estimate.
@@ -50,7 +54,8 @@ impl Depth {
         self.received += 1;
     }
 
-    /// Records that a request completed at `now`. The buffer holds `buffered` messages, and a response typically contains `per_response` messages.
+    /// Records that a request completed at `now`. The buffer holds `buffered` messages, and a response
+    /// typically contains `per_response` messages.
     pub(crate) fn end(
         &mut self,
         Flight { sent, before }: Flight,
@@ -106,7 +111,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The depth after each of eight rounds. `round_trip` maps the number of requests in a round to their latency. The application consumes up to `max_taken` responses per round.
+    /// The depth after each of eight rounds. `round_trip` maps the number of requests in a round to their
+    /// latency. The application consumes up to `max_taken` responses per round.
     fn depths(depth: &mut Depth, round_trip: impl Fn(u32) -> Duration, max_taken: f64) -> [usize; 8] {
         let mut now = Instant::now();
         let mut buffered = 0;

@@ -1,6 +1,7 @@
 //! The consumer's rate limiter, which uses the generic cell rate algorithm (GCRA).
 //!
-//! The window consults it under the buffer's lock, so throttled messages wait in the buffer. No handler timeout runs while they wait, and a hand-over can drop them.
+//! The window consults it under the buffer's lock, so throttled messages wait in the buffer. No handler
+//! timeout runs while they wait, and a hand-over can drop them.
 
 use std::{num::NonZeroU32, time::Duration};
 

@@ -1,21 +1,26 @@
-//! The flow-control window: it locks a consumer's buffer, reserves capacity for requests, and wakes receivers.
+//! The flow-control window: it locks a consumer's buffer, reserves capacity for requests, and wakes
+//! receivers.
 //!
 //! # Parts
 //!
 //! - The [`Window`] holds the lock, the limits and the reservations. The consumer shares it with its tasks.
 //! - A [`Buffered`] stores the messages inside the window. The fetch and POP engines each implement it.
 //! - A *requester* is a consumer task that fetches messages from a broker. It owns a [`ResponseHistory`].
-//! - A [`Credit`] is the capacity reserved for one request, like a semaphore permit. The requester holds it until the response is buffered.
+//! - A [`Credit`] is the capacity reserved for one request, like a semaphore permit. The requester holds it
+//!   until the response is buffered.
 //! - A *receiver* is an application's call to `receive` or `run` that waits for a message.
 //!
 //! # The life of a message
 //!
 //! 1. A requester waits in [`Window::reserve`] until there is capacity, and gets a credit.
-//! 2. The requester fetches as many messages as the credit allows, and stores them with [`Window::update`], which wakes one receiver.
+//! 2. The requester fetches as many messages as the credit allows, and stores them with [`Window::update`],
+//!    which wakes one receiver.
 //! 3. The requester drops the credit. The message now counts only as buffered, and no longer as requested.
-//! 4. The receiver removes the message with [`Window::take`]. This wakes another receiver if messages remain, and the waiting requester if its request now fits.
+//! 4. The receiver removes the message with [`Window::take`]. This wakes another receiver if messages remain,
+//!    and the waiting requester if its request now fits.
 //!
-//! With a rate limit, every waiting receiver sets its own timer and is woken by every change, because any other receiver may be cancelled while it waits.
+//! With a rate limit, every waiting receiver sets its own timer and is woken by every change, because any
+//! other receiver may be cancelled while it waits.
 
 use std::{
     convert::Infallible,
@@ -40,16 +45,23 @@ use crate::{
 
 /// A consumer's buffer `B`, with a message limit and a byte limit.
 ///
-/// Requests ask only for as many messages as fit. Everything that arrives is stored, even beyond the limits, so that a response never waits for the application.
+/// Requests ask only for as many messages as fit. Everything that arrives is stored, even beyond the limits,
+/// so that a response never waits for the application.
 ///
-/// A requester waits for capacity for one request. Its additional, pipelined requests are called *ahead*: they never wait, and only use capacity that is free.
+/// A requester waits for capacity for one request. Its additional, pipelined requests are called *ahead*:
+/// they never wait, and only use capacity that is free.
 ///
-/// A broker *holds* a long poll for an empty queue until a message arrives or the poll time expires. A held request reserves no bytes, because idle queues would otherwise starve busy ones. If simultaneous responses to all requesters would exceed the byte limit, a requester that may have messages first sends a *trial*: a request that reserves bytes and that the broker does not hold.
+/// A broker *holds* a long poll for an empty queue until a message arrives or the poll time expires. A held
+/// request reserves no bytes, because idle queues would otherwise starve busy ones. If simultaneous responses
+/// to all requesters would exceed the byte limit, a requester that may have messages first sends a *trial*: a
+/// request that reserves bytes and that the broker does not hold.
 ///
-/// The same applies to the message limit if the window is *crowded*, meaning that there are more requesters than the limit allows messages. Each held request then asks for one message beyond the limit.
+/// The same applies to the message limit if the window is *crowded*, meaning that there are more requesters
+/// than the limit allows messages. Each held request then asks for one message beyond the limit.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
-    /// The configured limits. No request is sent while the buffer and the expected responses reach the byte limit.
+    /// The configured limits. No request is sent while the buffer and the expected responses reach the byte
+    /// limit.
     pub(crate) limits: Size,
     state: Mutex<WindowState<B>>,
     /// Wakes one receiver, because a message has become ready or a request has failed.
@@ -108,7 +120,8 @@ pub(crate) trait Buffered {
 #[derive(Debug)]
 struct WindowState<B> {
     buffer: B,
-    /// The current message limit. It falls below the configured limit when messages expire in the buffer. Each requester may still ask for one message.
+    /// The current message limit. It falls below the configured limit when messages expire in the buffer.
+    /// Each requester may still ask for one message.
     max_messages: usize,
     /// A second message limit: how many messages the rate limit can deliver before they expire.
     max_at_rate: usize,
@@ -124,13 +137,15 @@ struct WindowState<B> {
     expected_backlog: usize,
     /// The expected length of all responses in flight that are not held.
     expected_bytes: usize,
-    /// The expected response size for a requester that has not received any messages yet. It starts high and adapts to the responses.
+    /// The expected response size for a requester that has not received any messages yet. It starts high and
+    /// adapts to the responses.
     usual_bytes: usize,
     /// The number of requesters that share the capacity.
     requesters: usize,
     /// The demand of the requester that is waiting for capacity. `None` once that requester is woken.
     wanted: Option<Demand>,
-    /// The earliest time at which a receiver may wake another receiver. `None` once the last woken receiver runs.
+    /// The earliest time at which a receiver may wake another receiver. `None` once the last woken receiver
+    /// runs.
     next_wake: Option<Instant>,
     /// Whether a task is waiting in [`Window::changed`]. If not, updates skip the notification.
     is_watched: bool,
@@ -201,12 +216,14 @@ impl ResponseHistory {
     }
 }
 
-/// The buffer capacity reserved for one request. Dropping the credit releases the capacity, and wakes the waiting requester if its request now fits.
+/// The buffer capacity reserved for one request. Dropping the credit releases the capacity, and wakes the
+/// waiting requester if its request now fits.
 #[derive(Debug)]
 pub(crate) struct Credit<'a, B: Buffered> {
     window: &'a Window<B>,
     pub(crate) messages: usize,
-    /// This request's part of [`WindowState::requested`]. Atomic only because [`lapse`](Self::lapse) changes it through a shared reference. The window's lock orders all changes.
+    /// This request's part of [`WindowState::requested`]. Atomic only because [`lapse`](Self::lapse) changes
+    /// it through a shared reference. The window's lock orders all changes.
     reserved: AtomicUsize,
     /// Whether `reserved` also counts toward [`WindowState::held`].
     may_be_held: bool,
@@ -267,7 +284,8 @@ impl<B: Buffered> Window<B> {
         // Only the first ready message wakes a receiver here. `take` wakes more receivers as needed.
         let needs_receiver = !had_ready && state.buffer.has_ready();
         let is_watched = std::mem::take(&mut state.is_watched);
-        // With a rate limit, each receiver must set its own timer. If only one did and was then cancelled, the others would keep sleeping although a message is ready.
+        // With a rate limit, each receiver must set its own timer. If only one did and was then cancelled,
+        // the others would keep sleeping although a message is ready.
         let needs_all = state.rate.is_some() && state.buffer.has_ready();
         self.unlock(state, needs_receiver);
         if needs_all {
@@ -325,7 +343,8 @@ impl<B: Buffered> Window<B> {
         self.arrived.notify_waiters();
     }
 
-    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if its request now fits.
+    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if its request
+    /// now fits.
     fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
         let has_room = state.ends_wait(self.limits);
         drop(state);
@@ -337,24 +356,29 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Sets the number of requesters. Each gets an equal share of the capacity, so that a long poll on an empty queue leaves capacity for the others.
+    /// Sets the number of requesters. Each gets an equal share of the capacity, so that a long poll on an
+    /// empty queue leaves capacity for the others.
     pub(crate) fn set_requesters(&self, requesters: usize) {
         self.state().requesters = requesters.max(1);
         // With a smaller share, the waiting request may already fit.
         self.freed.notify_one();
     }
 
-    /// Waits until at least half of a full request fits, and reserves up to a full request. A full request asks for the requester's share, but for at most `max` messages. Cancel safe.
+    /// Waits until at least half of a full request fits, and reserves up to a full request. A full request
+    /// asks for the requester's share, but for at most `max` messages. Cancel safe.
     ///
-    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that requests stay large even with many queues.
+    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that requests
+    /// stay large even with many queues.
     pub(crate) async fn reserve(&self, max: usize, expected: Expected) -> Credit<'_, B> {
         let may_be_held = !matches!(expected, Expected::Backlog(_));
         self.wait_for_room(Demand { max, may_be_held, expected }).await
     }
 
-    /// Reserves capacity for a pipelined request without waiting. With adaptive prefetch, this fails if more than `backlog` messages are waiting for the application.
+    /// Reserves capacity for a pipelined request without waiting. With adaptive prefetch, this fails if more
+    /// than `backlog` messages are waiting for the application.
     ///
-    /// Pipelined requests get at most half of the byte limit and of a fixed message limit, so that an unresponsive broker leaves capacity for the others.
+    /// Pipelined requests get at most half of the byte limit and of a fixed message limit, so that an
+    /// unresponsive broker leaves capacity for the others.
     pub(crate) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
         let mut state = self.state();
         let limits = self.limits;
@@ -362,7 +386,8 @@ impl<B: Buffered> Window<B> {
         let ahead = state.ahead.add(wanted);
         let has_messages = match state.prefetch {
             Prefetch::Fixed => {
-                // A pipelined request bypasses `reserve_lock`, so it must not take capacity that another requester is waiting for.
+                // A pipelined request bypasses `reserve_lock`, so it must not take capacity that another
+                // requester is waiting for.
                 ahead.messages <= limits.messages / 2
                     && state.free(limits) >= wanted.messages
                     && state.wanted.is_none()
@@ -371,7 +396,8 @@ impl<B: Buffered> Window<B> {
         };
         let has_bytes = ahead.bytes <= limits.bytes / 2
             && buffered.bytes + state.expected_bytes + wanted.bytes <= limits.bytes;
-        // If messages have expired in the buffer, or would at this rate, additional messages would expire too.
+        // If messages have expired in the buffer, or would at this rate, additional messages would expire
+        // too.
         let keeps_up =
             state.max_messages == limits.messages && buffered.messages + ahead.messages <= state.max_at_rate;
         if !(has_messages && has_bytes && state.buffer.is_open() && keeps_up) {
@@ -417,12 +443,14 @@ impl<B: Buffered> Window<B> {
             let freed = self.freed.notified();
             {
                 let mut state = self.state();
-                // The demand is stored and checked under one lock, so a task that frees capacity later sees it and wakes this requester.
+                // The demand is stored and checked under one lock, so a task that frees capacity later sees
+                // it and wakes this requester.
                 state.wanted = Some(demand);
                 if state.ends_wait(self.limits) {
                     return;
                 }
-                // `is_full` may now be true. Wake ordered batches that are waiting for more messages, because none can be requested.
+                // `is_full` may now be true. Wake ordered batches that are waiting for more messages, because
+                // none can be requested.
                 if std::mem::take(&mut state.is_watched) {
                     drop(state);
                     self.changed.notify_waiters();
@@ -452,7 +480,8 @@ impl<B: Buffered> Window<B> {
         } else {
             is_crowded && state.may_overfill(self.limits, demand.expected)
         };
-        // If held requests reserved capacity in a crowded window, idle queues would have to take turns polling.
+        // If held requests reserved capacity in a crowded window, idle queues would have to take turns
+        // polling.
         let reserved = if is_crowded && !is_trial { 0 } else { messages };
         state.requested += reserved;
         if demand.may_be_held {
@@ -483,12 +512,14 @@ impl<B: Buffered> Window<B> {
         self.state().failure.take()
     }
 
-    /// Returns a future that completes when a message or a failure arrives. One waiting receiver is woken, and wakes the next if messages remain.
+    /// Returns a future that completes when a message or a failure arrives. One waiting receiver is woken,
+    /// and wakes the next if messages remain.
     pub(crate) fn arrived(&self) -> Notified<'_> {
         self.arrived.notified()
     }
 
-    /// Waits for `arrived`, or until the rate limit allows a buffered message. The caller must then try to take a message.
+    /// Waits for `arrived`, or until the rate limit allows a buffered message. The caller must then try to
+    /// take a message.
     pub(crate) async fn wait(&self, arrived: Notified<'_>) {
         let due = {
             let state = self.state();
@@ -524,7 +555,9 @@ impl<B: Buffered> Window<B> {
         changed
     }
 
-    /// Adapts the message limit to the receivers' speed. The limit falls by the number of messages that `expired` in the buffer. Zero means that a receiver is waiting for a message, and raises the limit by one.
+    /// Adapts the message limit to the receivers' speed. The limit falls by the number of messages that
+    /// `expired` in the buffer. Zero means that a receiver is waiting for a message, and raises the limit by
+    /// one.
     pub(crate) fn adapt(&self, expired: usize) {
         let mut state = self.state();
         state.max_messages = match expired {
@@ -554,7 +587,8 @@ impl<B: Buffered> WindowState<B> {
         self.requesters > limits.messages
     }
 
-    /// Whether a request without a reservation is likely to return a message that the receivers cannot keep up with.
+    /// Whether a request without a reservation is likely to return a message that the receivers cannot keep
+    /// up with.
     fn may_overfill(&self, limits: Size, expected: Expected) -> bool {
         match expected {
             Expected::Nothing => false,
@@ -573,7 +607,8 @@ impl<B: Buffered> WindowState<B> {
         (limit / self.requesters).max(burst).min(max).max(1)
     }
 
-    /// The fewest messages that justify a request. While many responses are pending, a partial request would only add overhead.
+    /// The fewest messages that justify a request. While many responses are pending, a partial request would
+    /// only add overhead.
     fn least(&self, limits: Size, demand: Demand) -> usize {
         let share = self.share(limits, demand);
         if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
@@ -603,7 +638,8 @@ impl<B: Buffered> WindowState<B> {
         if bytes > self.byte_share(limits) { bytes } else { 0 }
     }
 
-    /// The byte limit divided among the requesters. A single requester is unrestricted, because one response may exceed the limit.
+    /// The byte limit divided among the requesters. A single requester is unrestricted, because one response
+    /// may exceed the limit.
     const fn byte_share(&self, limits: Size) -> usize {
         if self.requesters > 1 { limits.bytes / self.requesters } else { usize::MAX }
     }
@@ -623,7 +659,9 @@ impl<B: Buffered> WindowState<B> {
         self.expected_bytes == 0 && !self.buffer.has_ready()
     }
 
-    /// Whether a receiver that leaves messages behind should wake another receiver. Wake-ups are rate-limited: a fast receiver empties the buffer before the woken receiver runs, so more receivers would find nothing.
+    /// Whether a receiver that leaves messages behind should wake another receiver. Wake-ups are
+    /// rate-limited: a fast receiver empties the buffer before the woken receiver runs, so more receivers
+    /// would find nothing.
     fn needs_receiver(&mut self, now: Instant) -> bool {
         let is_due = self.next_wake.is_none_or(|at| now >= at);
         if is_due {
@@ -649,12 +687,15 @@ impl<B: Buffered> Credit<'_, B> {
         Size { messages: self.messages, bytes: self.bytes }
     }
 
-    /// Releases a trial's extra reservation after [`TRIAL_TIME`], so that an unresponsive broker does not starve other requesters. Waits longer while the connection to `peer` is receiving data. Never returns: the requester polls this alongside its request.
+    /// Releases a trial's extra reservation after [`TRIAL_TIME`], so that an unresponsive broker does not
+    /// starve other requesters. Waits longer while the connection to `peer` is receiving data. Never returns:
+    /// the requester polls this alongside its request.
     pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
         if self.is_trial {
             // Boxed, to keep the future small for requests that are not trials.
             Box::pin(sleep(TRIAL_TIME)).await;
-            // On a saturated link, more requests would only exceed the limit, and their messages could expire in transit.
+            // On a saturated link, more requests would only exceed the limit, and their messages could expire
+            // in transit.
             while bulk.generation(peer).is_some() && !bulk.needs_check(peer, TRIAL_TIME / 2) {
                 Box::pin(sleep(TRIAL_TIME / 2)).await;
             }
@@ -678,7 +719,8 @@ impl<B: Buffered> Credit<'_, B> {
         }
     }
 
-    /// Replaces the expected response size with the actual size. Returns false if the response is larger than expected and exceeds the byte limit.
+    /// Replaces the expected response size with the actual size. Returns false if the response is larger than
+    /// expected and exceeds the byte limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let mut state = self.window.state();
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -703,7 +745,8 @@ impl<B: Buffered> Drop for Credit<'_, B> {
     }
 }
 
-/// The largest message that brokers accept by default (`maxMessageSize`). A broker returns at least one message, however large it is.
+/// The largest message that brokers accept by default (`maxMessageSize`). A broker returns at least one
+/// message, however large it is.
 pub(crate) const LONGEST_MESSAGE: usize = 4 << 20;
 /// How long a trial keeps its reservation when the broker is unresponsive.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
@@ -715,7 +758,8 @@ const MAX_AHEAD: usize = 4_096;
 const MIN_BRIEF_REQUESTS: usize = 32;
 /// With this many backlog requests in flight, the receivers stay busy without partial requests.
 const MANY_REQUESTS: usize = 8;
-/// A receiver wakes another if the last woken receiver has not run within this time, because its thread is busy.
+/// A receiver wakes another if the last woken receiver has not run within this time, because its thread is
+/// busy.
 const WAKE_INTERVAL: Duration = Duration::from_micros(50);
 
 #[cfg(test)]

@@ -34,9 +34,11 @@ use crate::{
 /// ```
 #[doc(alias("AllocateMessageQueueStrategy", "rebalance"))]
 pub trait AllocationStrategy: Send + Sync + 'static {
-    /// Returns the queues assigned to `member`, which is one of `members`. Returned queues that are not in `queues` are ignored.
+    /// Returns the queues assigned to `member`, which is one of `members`. Returned queues that are not in
+    /// `queues` are ignored.
     ///
-    /// Both lists are sorted as the Java client sorts them, and topic names include their namespace. An id that brokers list twice appears twice in `members`.
+    /// Both lists are sorted as the Java client sorts them, and topic names include their namespace. An id
+    /// that brokers list twice appears twice in `members`.
     ///
     /// This method should not block. If it panics, the assignment stays unchanged.
     fn allocate(&self, member: &str, members: &[String], queues: &[MessageQueue]) -> Vec<MessageQueue>;
@@ -46,12 +48,14 @@ pub trait AllocationStrategy: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Allocation {
-    /// Each member gets a range of adjacent queues, and the first members get one extra queue if there is a remainder (`AVG`). The default here, in Java and in Go.
+    /// Each member gets a range of adjacent queues, and the first members get one extra queue if there is a
+    /// remainder (`AVG`). The default here, in Java and in Go.
     #[default]
     Average,
     /// Queues are assigned round-robin (`AVG_BY_CIRCLE`).
     Circular,
-    /// A hash ring with ten points per member (`CONSISTENT_HASH`). A rebalance moves few queues, but the shares are uneven. The Go client uses a different ring.
+    /// A hash ring with ten points per member (`CONSISTENT_HASH`). A rebalance moves few queues, but the
+    /// shares are uneven. The Go client uses a different ring.
     ConsistentHash,
 }
 
@@ -94,11 +98,13 @@ pub(super) fn sorted_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<Message
     queues
 }
 
-/// Returns the union of the brokers' member lists, in Java's order. A single list is not enough: a restarted broker may know only some members.
+/// Returns the union of the brokers' member lists, in Java's order. A single list is not enough: a restarted
+/// broker may know only some members.
 pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -> Vec<String> {
     let mut entries = BTreeSet::new();
     for list in lists {
-        // Keep duplicates, because the other members assign a share to each entry of an id that is listed twice.
+        // Keep duplicates, because the other members assign a share to each entry of an id that is listed
+        // twice.
         let mut counts = HashMap::new();
         entries.extend(list.iter().map(|id| (id, counts.entry(id).or_insert(0usize..).next())));
     }
@@ -107,7 +113,8 @@ pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -
     members
 }
 
-/// Returns the queues assigned to `member`, or `None` if the strategy panicked. The strategy sees topic names with their `namespace`.
+/// Returns the queues assigned to `member`, or `None` if the strategy panicked. The strategy sees topic names
+/// with their `namespace`.
 pub(super) fn share(
     strategy: &dyn AllocationStrategy,
     namespace: &Namespace,

@@ -1,15 +1,19 @@
 //! The task that acquires, keeps and releases a member's queues at one broker.
 //!
-//! The main task (`rebalance.rs`) spawns one [`BrokerAssignment`] per broker, and sends it each [`Change`] of the member's *share*, the queues that the member should own. A queue then goes through these steps:
+//! The main task (`rebalance.rs`) spawns one [`BrokerAssignment`] per broker, and sends it each [`Change`] of
+//! the member's *share*, the queues that the member should own. A queue then goes through these steps:
 //!
 //! 1. As a [`PendingQueue`], it waits for the previous owner to unlock it.
-//! 2. As a [`QueueOwnership`], it is read by a puller task. Each lock renewal extends its [`QueueLease`], the time for which the member trusts that it owns the queue.
+//! 2. As a [`QueueOwnership`], it is read by a puller task. Each lock renewal extends its [`QueueLease`], the
+//!    time for which the member trusts that it owns the queue.
 //! 3. After leaving the share, it drains, and the commit task commits its last offset.
 //! 4. It is removed from the buffer and unlocked.
 //!
-//! An ordered member (`Member::needs_locks`) never reads a queue without its lock. For an unordered member the lock is advisory, and only prevents duplicates during a hand-over.
+//! An ordered member (`Member::needs_locks`) never reads a queue without its lock. For an unordered member
+//! the lock is advisory, and only prevents duplicates during a hand-over.
 //!
-//! This task sends locks and unlocks sequentially, and unlocks a queue only after its last commit, so these requests cannot overtake each other. With one task per broker, a slow broker does not delay the others.
+//! This task sends locks and unlocks sequentially, and unlocks a queue only after its last commit, so these
+//! requests cannot overtake each other. With one task per broker, a slow broker does not delay the others.
 
 mod locks;
 mod ownership;
@@ -55,7 +59,8 @@ pub(super) enum Change {
     GiveUp(MessageQueue),
 }
 
-/// The task for the queues of one broker. A queue of the share is first `pending`, and then `owned` until it is released.
+/// The task for the queues of one broker. A queue of the share is first `pending`, and then `owned` until it
+/// is released.
 pub(super) struct BrokerAssignment {
     member: Arc<Member>,
     broker: Arc<str>,
@@ -64,7 +69,8 @@ pub(super) struct BrokerAssignment {
     owned: BTreeMap<MessageQueue, QueueOwnership>,
     /// The commit task, and the puller of each queue. Dropping the set aborts them when `run` returns.
     tasks: JoinSet<()>,
-    /// The connection of the last renewal. A new connection may mean that the broker has restarted and lost its locks.
+    /// The connection of the last renewal. A new connection may mean that the broker has restarted and lost
+    /// its locks.
     connection: Option<PendingRequestOwner>,
     next_renewal: Instant,
 }
@@ -100,7 +106,8 @@ impl BrokerAssignment {
             }
             self.remove_released();
             if is_closed {
-                // A lock request may have been granted without a response, so pending queues are unlocked too.
+                // A lock request may have been granted without a response, so pending queues are unlocked
+                // too.
                 for queue in mem::take(&mut self.pending).into_keys() {
                     self.locks.abandon(queue);
                 }
@@ -127,7 +134,8 @@ impl BrokerAssignment {
         }
     }
 
-    /// Takes over the queues of an earlier task whose runtime has shut down. Their positions and leases are still in the buffer.
+    /// Takes over the queues of an earlier task whose runtime has shut down. Their positions and leases are
+    /// still in the buffer.
     fn adopt(&mut self) {
         for queue in self.member.fetcher.queues(|queue| *queue.name.broker() == *self.broker) {
             // The broker may still hold the earlier task's long poll.
@@ -182,7 +190,8 @@ impl BrokerAssignment {
             let Some(removed) = owned.remove_if_over(now) else { return true };
             uncommitted += usize::from(removed.lacks_commit);
             if member.needs_locks() && removed.has_running_message {
-                // Let the lock expire, so that the next owner does not start while this ordered message is still being processed.
+                // Let the lock expire, so that the next owner does not start while this ordered message is
+                // still being processed.
             } else {
                 self.locks.abandon(queue.clone());
             }
@@ -224,7 +233,8 @@ impl BrokerAssignment {
         let locked = self.locks.lock(queues).await;
         let interval = match &locked {
             Ok(locked) if locked.len() == wanted => RENEWAL_INTERVAL,
-            // A queue may have been taken while a dead member still held its lock. Get that lock as soon as it expires, or the next owner would not wait for this member.
+            // A queue may have been taken while a dead member still held its lock. Get that lock as soon as
+            // it expires, or the next owner would not wait for this member.
             Ok(_) => LOCK_CHECK_INTERVAL,
             // An early retry would fail the same way.
             Err(error) if error.is_permanent() => RENEWAL_INTERVAL,
@@ -238,9 +248,11 @@ impl BrokerAssignment {
                     owned.lose("another member has its lock");
                     continue;
                 }
-                // An ordered member needs a confirmed lock. `QueueOwnership::advance` gives the queue up once its lease expires.
+                // An ordered member needs a confirmed lock. `QueueOwnership::advance` gives the queue up once
+                // its lease expires.
                 Err(_) if self.member.needs_locks() => continue,
-                // An unordered member can work without the lock, so its lease expires only if its process is suspended.
+                // An unordered member can work without the lock, so its lease expires only if its process is
+                // suspended.
                 Ok(_) | Err(_) => {}
             }
             owned.queue.update(|state| state.renew(lease, Instant::now()));
@@ -301,7 +313,8 @@ impl BrokerAssignment {
         }
     }
 
-    /// Removes the advisory locks of members that have left the group. A member unlocks its queues before it leaves, so a lock that remains belongs to a crashed member.
+    /// Removes the advisory locks of members that have left the group. A member unlocks its queues before it
+    /// leaves, so a lock that remains belongs to a crashed member.
     async fn break_locks(&mut self) {
         if self.member.needs_locks() {
             // An unlisted member may still be processing an ordered message, so its lock has to expire.
@@ -322,7 +335,8 @@ impl BrokerAssignment {
 
     /// Returns the members that have left the group and may hold the lock of a pending queue.
     ///
-    /// Checks with the broker first: a reconnecting member is briefly unlisted, and may return without a notification.
+    /// Checks with the broker first: a reconnecting member is briefly unlisted, and may return without a
+    /// notification.
     async fn departed(&self) -> Vec<String> {
         let siblings = self.member.state().siblings.clone();
         let mut ids = Vec::new();
@@ -343,7 +357,8 @@ impl BrokerAssignment {
         // The membership task reports a failing server, so the error is ignored here.
         let listed = self.member.list_at(&master).await.unwrap_or_default();
         for id in ids.iter().filter(|id| listed.contains(id)) {
-            // The member is back. Wait for its locks as for any live member's, until the next rebalance returns its queues to it.
+            // The member is back. Wait for its locks as for any live member's, until the next rebalance
+            // returns its queues to it.
             let mut state = self.member.state();
             state.siblings.insert(id.clone(), None);
             if let Some(notice) = state.notices.get(&master) {
@@ -370,7 +385,8 @@ impl BrokerAssignment {
     }
 }
 
-/// How often locks are renewed. A [`QueueLease`] lasts half of [`LOCK_LIFE`], and must survive a missed renewal.
+/// How often locks are renewed. A [`QueueLease`] lasts half of [`LOCK_LIFE`], and must survive a missed
+/// renewal.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 const _: () = assert!(2 * RENEWAL_INTERVAL.as_millis() < LOCK_LIFE.as_millis() / 2);
 /// How often leases and the connection are checked, and failed requests are retried.

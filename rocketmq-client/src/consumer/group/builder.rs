@@ -30,9 +30,11 @@ use crate::{
     protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// Configures a [`GroupConsumer`](crate::GroupConsumer). Returned by [`Client::group_consumer`](crate::Client::group_consumer).
+/// Configures a [`GroupConsumer`](crate::GroupConsumer). Returned by
+/// [`Client::group_consumer`](crate::Client::group_consumer).
 ///
-/// All members of a group must use the same topics, filters and strategy. They must also agree on whether they are ordered, and on whether they broadcast.
+/// All members of a group must use the same topics, filters and strategy. They must also agree on whether
+/// they are ordered, and on whether they broadcast.
 #[derive(Clone)]
 #[must_use]
 pub struct GroupConsumerBuilder {
@@ -76,15 +78,20 @@ impl GroupConsumerBuilder {
         Self { client, common, fetch: FetchSettings::new(CLUSTERING), settings, subscriptions: Vec::new() }
     }
 
-    /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that do not match `filter` count as processed. For a name in a `&String`, pass `name.as_str()`.
+    /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that
+    /// do not match `filter` count as processed. For a name in a `&String`, pass `name.as_str()`.
     pub fn subscribe(mut self, topic: impl Into<Arc<str>>, filter: MessageFilter) -> Self {
         self.subscriptions.push((topic.into(), filter));
         self
     }
 
-    /// Sets where to start in a queue for which the group has no committed offset. Default [`QueuePosition::Latest`].
+    /// Sets where to start in a queue for which the group has no committed offset. Default
+    /// [`QueuePosition::Latest`].
     ///
-    /// `Latest` applies only to a new group. If another queue of the topic has a committed offset, or a broker cannot be queried, the queue starts at its first message. As in Java, a new group starts at offset 0 if the broker still holds that message in memory. With a new [`broadcast`](Self::broadcast) file, `Latest` always means the end of the queue.
+    /// `Latest` applies only to a new group. If another queue of the topic has a committed offset, or a
+    /// broker cannot be queried, the queue starts at its first message. As in Java, a new group starts at
+    /// offset 0 if the broker still holds that message in memory. With a new [`broadcast`](Self::broadcast)
+    /// file, `Latest` always means the end of the queue.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = position;
         self
@@ -96,27 +103,36 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Delivers the messages of each queue in order, one at a time, like Java's `MessageListenerOrderly`. Default: unordered.
+    /// Delivers the messages of each queue in order, one at a time, like Java's `MessageListenerOrderly`.
+    /// Default: unordered.
     ///
-    /// The member locks its queues at the brokers, and stops delivering from a queue as soon as its lock may have expired. If a member crashes, its queues stall for up to 60 s. A failed message is retried *in place*: this member redelivers it from its buffer, and the messages behind it wait.
+    /// The member locks its queues at the brokers, and stops delivering from a queue as soon as its lock may
+    /// have expired. If a member crashes, its queues stall for up to 60 s. A failed message is retried *in
+    /// place*: this member redelivers it from its buffer, and the messages behind it wait.
     pub fn ordered(mut self) -> Self {
         self.fetch.order = Order::Queue;
         self
     }
 
-    /// Like [`ordered`](Self::ordered), but only messages with the same [sharding key](ReceivedMessage::sharding_key) wait for each other.
+    /// Like [`ordered`](Self::ordered), but only messages with the same [sharding
+    /// key](ReceivedMessage::sharding_key) wait for each other.
     ///
-    /// Messages without a sharding key, such as those sent with Java's `MessageQueueSelector`, stay in order among themselves within each queue.
+    /// Messages without a sharding key, such as those sent with Java's `MessageQueueSelector`, stay in order
+    /// among themselves within each queue.
     ///
-    /// If the buffer fills up with messages that wait behind stuck keys, and no message of their queue finishes for 10 s, the waiting messages are evicted so that other keys can continue. Once a stuck key is free again, its messages are read from the broker a second time.
+    /// If the buffer fills up with messages that wait behind stuck keys, and no message of their queue
+    /// finishes for 10 s, the waiting messages are evicted so that other keys can continue. Once a stuck key
+    /// is free again, its messages are read from the broker a second time.
     pub fn ordered_by_key(mut self) -> Self {
         self.fetch.order = Order::ShardingKey;
         self
     }
 
-    /// Like [`ordered_by_key`](Self::ordered_by_key), but the function `key` computes the key. Producers must send all messages with the same key to the same queue.
+    /// Like [`ordered_by_key`](Self::ordered_by_key), but the function `key` computes the key. Producers must
+    /// send all messages with the same key to the same queue.
     ///
-    /// The function should not block. Messages for which it panics keep their order among themselves. Compressed bodies are decompressed twice.
+    /// The function should not block. Messages for which it panics keep their order among themselves.
+    /// Compressed bodies are decompressed twice.
     pub fn ordered_by<K: Hash>(
         mut self,
         key: impl Fn(&ReceivedMessage) -> K + Send + Sync + 'static,
@@ -125,11 +141,14 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Makes this member receive from all queues, regardless of other members, and store its offsets in `file`. Default: the members divide the queues.
+    /// Makes this member receive from all queues, regardless of other members, and store its offsets in
+    /// `file`. Default: the members divide the queues.
     ///
-    /// Each member needs its own file, on storage that survives a restart. A missing file is created. The member also uses `<file>.lock` and `<file>.tmp`.
+    /// Each member needs its own file, on storage that survives a restart. A missing file is created. The
+    /// member also uses `<file>.lock` and `<file>.tmp`.
     ///
-    /// Broadcasting uses neither the retry topic nor the dead-letter queue. A failed message is retried in place, and a message that would become a dead letter is logged and skipped.
+    /// Broadcasting uses neither the retry topic nor the dead-letter queue. A failed message is retried in
+    /// place, and a message that would become a dead letter is logged and skipped.
     ///
     /// A broker with `enableBroadcastOffsetStore` does not record the member's progress, because the member
     /// does not pull on the connection on which it has registered.
@@ -139,9 +158,11 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how many times a message is attempted before it is moved to the dead-letter queue `%DLQ%<group>`. At least 1. This is Java's `maxReconsumeTimes` plus one.
+    /// Sets how many times a message is attempted before it is moved to the dead-letter queue `%DLQ%<group>`.
+    /// At least 1. This is Java's `maxReconsumeTimes` plus one.
     ///
-    /// Default 17, or no limit if the consumer is ordered or broadcasts. Retries in place are counted in memory only.
+    /// Default 17, or no limit if the consumer is ordered or broadcasts. Retries in place are counted in
+    /// memory only.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.fetch.retry.max_attempts = Some(attempts);
         self
@@ -153,30 +174,42 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets the delay before a message is redelivered after its first failed attempt, its second, and so on. The last delay applies to all later attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each.
+    /// Sets the delay before a message is redelivered after its first failed attempt, its second, and so on.
+    /// The last delay applies to all later attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each.
     ///
-    /// By default, a retry in place waits 1 s, and a retry through the retry topic uses the broker's delays of 10 s to 2 hours. For the retry topic, delays are rounded up as described at [`GroupDelivery::retry_after`](crate::GroupDelivery::retry_after).
+    /// By default, a retry in place waits 1 s, and a retry through the retry topic uses the broker's delays
+    /// of 10 s to 2 hours. For the retry topic, delays are rounded up as described at
+    /// [`GroupDelivery::retry_after`](crate::GroupDelivery::retry_after).
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.fetch.retry.set_delays(delays);
         self
     }
 
-    /// Sets how long a handler may take before [`run`](crate::GroupConsumer::run) cancels it and counts its message as failed. Default 15 minutes. Must not be zero. [`Duration::MAX`] disables the timeout.
+    /// Sets how long a handler may take before [`run`](crate::GroupConsumer::run) cancels it and counts its
+    /// message as failed. Default 15 minutes. Must not be zero. [`Duration::MAX`] disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.common.process_timeout = timeout;
         self
     }
 
-    /// Sets how long messages in progress have to finish when a rebalance moves their queue to another member. Default 10 s, from 1 ms to 30 s.
+    /// Sets how long messages in progress have to finish when a rebalance moves their queue to another
+    /// member. Default 10 s, from 1 ms to 30 s.
     ///
-    /// After this time the queue is released, and the next owner receives the unfinished messages again. Their handlers keep running, unless the member is ordered or uses [`before_release`](Self::before_release). If the queue is reassigned to this member within the timeout, it simply continues.
+    /// After this time the queue is released, and the next owner receives the unfinished messages again.
+    /// Their handlers keep running, unless the member is ordered or uses
+    /// [`before_release`](Self::before_release). If the queue is reassigned to this member within the
+    /// timeout, it simply continues.
     ///
-    /// An unordered member waits for a queue's previous owner for at most this timeout plus the [`rebalance_interval`](Self::rebalance_interval) plus 2 s, so all members should use the same values. After the topic's queues have changed, it waits up to 35 s longer.
+    /// An unordered member waits for a queue's previous owner for at most this timeout plus the
+    /// [`rebalance_interval`](Self::rebalance_interval) plus 2 s, so all members should use the same values.
+    /// After the topic's queues have changed, it waits up to 35 s longer.
     ///
-    /// In an ordered member, each finished message restarts the timeout, because the next owner waits for the lock anyway.
+    /// In an ordered member, each finished message restarts the timeout, because the next owner waits for the
+    /// lock anyway.
     ///
-    /// A slow broker also slows down the previous owner. An unordered member therefore extends its wait by the time spent on lock requests, and by four round trips for every 8 queues assigned to it.
+    /// A slow broker also slows down the previous owner. An unordered member therefore extends its wait by
+    /// the time spent on lock requests, and by four round trips for every 8 queues assigned to it.
     pub const fn handover_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handover_timeout = timeout;
         self
@@ -184,34 +217,44 @@ impl GroupConsumerBuilder {
 
     /// Sets how often each broker is polled for the member list. Default 2 s, from 1 ms to 20 s.
     ///
-    /// Polling is needed because change notifications can be lost, and the proxy sends none. A broadcasting member reads the list only when it registers.
+    /// Polling is needed because change notifications can be lost, and the proxy sends none. A broadcasting
+    /// member reads the list only when it registers.
     pub const fn rebalance_interval(mut self, interval: Duration) -> Self {
         self.settings.rebalance_interval = interval;
         self
     }
 
-    /// Sets how often changed offsets are committed. After a crash, the messages processed since the last commit are redelivered. Default 1 s, from 1 ms to 1 hour.
+    /// Sets how often changed offsets are committed. After a crash, the messages processed since the last
+    /// commit are redelivered. Default 1 s, from 1 ms to 1 hour.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;
         self
     }
 
-    /// Limits how many offsets the consumer reads past a queue's first unfinished message. Default: no limit. At least 1.
+    /// Limits how many offsets the consumer reads past a queue's first unfinished message. Default: no limit.
+    /// At least 1.
     ///
-    /// This bounds the number of duplicates after a crash. In return, a message that hangs or keeps failing stalls its queue, which is logged. The offsets of filtered-out messages count too. The limit also caps how many messages of one queue a batch can contain.
+    /// This bounds the number of duplicates after a crash. In return, a message that hangs or keeps failing
+    /// stalls its queue, which is logged. The offsets of filtered-out messages count too. The limit also caps
+    /// how many messages of one queue a batch can contain.
     pub const fn max_span(mut self, offsets: u32) -> Self {
         self.fetch.max_span = Some(offsets);
         self
     }
 
-    /// Sets how many messages are prefetched, across all topics. Default 2,048, plus up to 4,096 in [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the pipelined pulls, and must be at least 1.
+    /// Sets how many messages are prefetched, across all topics. Default 2,048, plus up to 4,096 in
+    /// [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit
+    /// includes the pipelined pulls, and must be at least 1.
     ///
     /// For ordered batches, the default grows to two batches for each queue, or 2,048 messages for each if
     /// that is less. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
-    /// Use at least twice the number of queues that the member owns. If the limit is below the number of queues, each previously idle queue can exceed it by one message.
+    /// Use at least twice the number of queues that the member owns. If the limit is below the number of
+    /// queues, each previously idle queue can exceed it by one message.
     ///
-    /// A stuck ordered queue does not stall the others: whatever it has buffered beyond its equal share counts toward neither this limit nor the byte limit. Together, stuck queues can therefore exceed an explicit limit by half, or the default by one response each.
+    /// A stuck ordered queue does not stall the others: whatever it has buffered beyond its equal share
+    /// counts toward neither this limit nor the byte limit. Together, stuck queues can therefore exceed an
+    /// explicit limit by half, or the default by one response each.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);
         self
@@ -219,7 +262,9 @@ impl GroupConsumerBuilder {
 
     /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
-    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded by responses to long polls that the broker was holding, and by responses that are much larger than the previous one.
+    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded
+    /// by responses to long polls that the broker was holding, and by responses that are much larger than the
+    /// previous one.
     ///
     /// Small messages count twice, because they stay in the memory of their response, which can be twice as
     /// large as its content. Bodies stay compressed in the buffer.
@@ -230,7 +275,10 @@ impl GroupConsumerBuilder {
 
     /// Sets how many pulls of one queue may be in flight. Default 16, from 1 to 256.
     ///
-    /// A broker returns up to 32 messages per pull, or 8 if they are old. While a queue has a backlog, the consumer therefore pipelines enough pulls to supply the application for two round trips. Messages are still delivered in order. Only one pull is in flight if the queue is idle or the application is slow, and for 3 s after a failed pull.
+    /// A broker returns up to 32 messages per pull, or 8 if they are old. While a queue has a backlog, the
+    /// consumer therefore pipelines enough pulls to supply the application for two round trips. Messages are
+    /// still delivered in order. Only one pull is in flight if the queue is idle or the application is slow,
+    /// and for 3 s after a failed pull.
     ///
     /// With a filter that passes more than about one message in 25, these pulls overlap, and fetch about a
     /// third more than is needed.
@@ -240,7 +288,8 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that exceeds it is [unreadable](Self::on_unreadable).
+    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that
+    /// exceeds it is [unreadable](Self::on_unreadable).
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.common.decode.max_body_bytes = bytes;
         self
@@ -248,26 +297,30 @@ impl GroupConsumerBuilder {
 
     /// Limits how many messages this consumer delivers per second. Default: no limit. At least 1.
     ///
-    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run
+    /// time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.common.max_rate = Some(per_second);
         self
     }
 
-    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
+    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at
+    /// most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.common.poll_time = time;
         self
     }
 
-    /// Waits for topics that do not exist yet, and logs a warning once a minute. By default, `receive` fails if a topic is missing.
+    /// Waits for topics that do not exist yet, and logs a warning once a minute. By default, `receive` fails
+    /// if a topic is missing.
     pub const fn wait_for_topic(mut self) -> Self {
         self.common.wait_for_topic = true;
         self
     }
 
-    /// Sets a callback for each message that cannot be decoded. It runs before the offset moves past the message. Default: none.
+    /// Sets a callback for each message that cannot be decoded. It runs before the offset moves past the
+    /// message. Default: none.
     ///
     /// Such messages are always logged and counted. The callback should not block. Panics are caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
@@ -275,7 +328,8 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a callback that receives each message and its tracing span before the handler runs. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
+    /// Sets a callback that receives each message and its tracing span before the handler runs. See
+    /// [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
@@ -284,34 +338,45 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a callback for queues that the member has acquired. It runs before their first message is delivered. Default: none.
+    /// Sets a callback for queues that the member has acquired. It runs before their first message is
+    /// delivered. Default: none.
     ///
-    /// Each call lists queues of one broker, which may include retry topic queues. The callback should not block. Panics are caught.
+    /// Each call lists queues of one broker, which may include retry topic queues. The callback should not
+    /// block. Panics are caught.
     pub fn on_assigned(mut self, assigned: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
         self.settings.on_assigned = Some(Arc::new(assigned));
         self
     }
 
-    /// Like [`on_assigned`](Self::on_assigned), but for queues that the member gives up. The callback runs after their last message, and before they are released to the next owner. Default: none.
+    /// Like [`on_assigned`](Self::on_assigned), but for queues that the member gives up. The callback runs
+    /// after their last message, and before they are released to the next owner. Default: none.
     ///
-    /// Handlers that have outlasted the [`handover_timeout`](Self::handover_timeout) may still be running.
-    /// If the member has lost a lock, for example because its process was suspended, another member may already own the queue.
+    /// Handlers that have outlasted the [`handover_timeout`](Self::handover_timeout) may still be running. If
+    /// the member has lost a lock, for example because its process was suspended, another member may already
+    /// own the queue.
     pub fn on_revoked(mut self, revoked: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
         self.settings.on_revoked = Some(Arc::new(revoked));
         self
     }
 
-    /// Sets an async hook that chooses a queue's start position each time the member acquires the queue. Use it if the application stores offsets in its own database. Default: none.
+    /// Sets an async hook that chooses a queue's start position each time the member acquires the queue. Use
+    /// it if the application stores offsets in its own database. Default: none.
     ///
-    /// The hook is awaited after the previous owner has released the queue, and before the first pull. If it returns `None`, the queue starts where it would without the hook. It is not called for the retry topic.
+    /// The hook is awaited after the previous owner has released the queue, and before the first pull. If it
+    /// returns `None`, the queue starts where it would without the hook. It is not called for the retry
+    /// topic.
     ///
-    /// The member still commits to the broker, so that operators can see the lag. It refuses messages pushed by `mqadmin queryMsgById`, because they would arrive out of order.
+    /// The member still commits to the broker, so that operators can see the lag. It refuses messages pushed
+    /// by `mqadmin queryMsgById`, because they would arrive out of order.
     ///
-    /// If the hook fails, panics, returns a negative offset or exceeds the [`process_timeout`](Self::process_timeout), it is called again within 3 s. Only the affected queue waits, which is reported in the log and the [status](crate::ReceiveError::Hook).
+    /// If the hook fails, panics, returns a negative offset or exceeds the
+    /// [`process_timeout`](Self::process_timeout), it is called again within 3 s. Only the affected queue
+    /// waits, which is reported in the log and the [status](crate::ReceiveError::Hook).
     ///
     /// # Cancel safety
     ///
-    /// The hook's future is dropped if the member gives up the queue, or if a seek or an offset reset moves the queue.
+    /// The hook's future is dropped if the member gives up the queue, or if a seek or an offset reset moves
+    /// the queue.
     #[doc(alias("OffsetStore", "external offsets", "exactly once"))]
     pub fn choose_start<F, E>(mut self, choose: impl Fn(MessageQueue) -> F + Send + Sync + 'static) -> Self
     where
@@ -332,15 +397,21 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets an async hook for each queue that the member gives up. It is awaited after the queue's handlers have finished, and before the queue is unlocked. Default: none. It is not called for the retry topic, and does not run if the process crashes.
+    /// Sets an async hook for each queue that the member gives up. It is awaited after the queue's handlers
+    /// have finished, and before the queue is unlocked. Default: none. It is not called for the retry topic,
+    /// and does not run if the process crashes.
     ///
-    /// To ensure that the hook runs after the last handler, the member cancels handlers that exceed the `handover_timeout`.
+    /// To ensure that the hook runs after the last handler, the member cancels handlers that exceed the
+    /// `handover_timeout`.
     ///
-    /// A failed hook is retried as described for [`choose_start`](Self::choose_start). In an ordered group, the next owner waits until the queue is unlocked. In an unordered group, the handlers and the hook together must complete within the wait described at [`handover_timeout`](Self::handover_timeout).
+    /// A failed hook is retried as described for [`choose_start`](Self::choose_start). In an ordered group,
+    /// the next owner waits until the queue is unlocked. In an unordered group, the handlers and the hook
+    /// together must complete within the wait described at [`handover_timeout`](Self::handover_timeout).
     ///
     /// # Cancel safety
     ///
-    /// If the hook exceeds the `handover_timeout`, its future is dropped and the queue is released with a warning. A shutdown drops the future when it cancels the handlers, but gives the hook at least 0.5 s.
+    /// If the hook exceeds the `handover_timeout`, its future is dropped and the queue is released with a
+    /// warning. A shutdown drops the future when it cancels the handlers, but gives the hook at least 0.5 s.
     pub fn before_release<F, E>(
         mut self,
         release: impl Fn(ReleasedQueue) -> F + Send + Sync + 'static,
@@ -404,11 +475,13 @@ const CLUSTERING: Rules = Rules {
     fills_gaps: true,
     has_strict_shares: false,
     keeps_statistics: true,
-    // A Java member may have started at offset 0 of a queue whose first message is still in memory, and not have committed yet.
+    // A Java member may have started at offset 0 of a queue whose first message is still in memory, and not
+    // have committed yet.
     young_queues: Uncommitted::Zero,
 };
 
-/// The rules of a member that reads all queues. The retry topic and the dead letters belong to the whole group, so it uses neither.
+/// The rules of a member that reads all queues. The retry topic and the dead letters belong to the whole
+/// group, so it uses neither.
 const BROADCASTING: Rules = Rules {
     is_exclusive: false,
     has_retry_topic: false,

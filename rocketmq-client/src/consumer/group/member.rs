@@ -1,6 +1,7 @@
 //! The state shared by a group consumer's handles and tasks.
 //!
-//! [`Member::close`] only signals the close. The main task (`rebalance.rs`) and the tasks that it owns then drain, commit, unlock and leave the group.
+//! [`Member::close`] only signals the close. The main task (`rebalance.rs`) and the tasks that it owns then
+//! drain, commit, unlock and leave the group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -75,7 +76,8 @@ pub(super) struct MemberState {
     pub(super) share: BTreeSet<MessageQueue>,
     /// Wakes a server's membership task when that server announces a change of members.
     pub(super) notices: BTreeMap<Peer, Arc<Notify>>,
-    /// The other members that use locks for hand-overs, by id. The value is `None` while a member is listed, and otherwise the time at which it disappeared.
+    /// The other members that use locks for hand-overs, by id. The value is `None` while a member is listed,
+    /// and otherwise the time at which it disappeared.
     pub(super) siblings: BTreeMap<String, Option<Instant>>,
     pub(super) has_left: bool,
 }
@@ -84,15 +86,19 @@ pub(super) struct MemberState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupShutdownReport {
-    /// The message counts of all [`run`](crate::GroupConsumer::run) calls since the consumer was built. A message counts as `acked` if it finished while the member owned its queue, and as `unconfirmed` if it finished later. The next owner receives the `stopped` messages.
+    /// The message counts of all [`run`](crate::GroupConsumer::run) calls since the consumer was built. A
+    /// message counts as `acked` if it finished while the member owned its queue, and as `unconfirmed` if it
+    /// finished later. The next owner receives the `stopped` messages.
     pub processed: ConsumerReport,
     /// Queues whose final offset was committed.
     pub committed: usize,
     /// Queues whose offset was not confirmed in time. Messages that were processed may be received again.
     pub uncommitted: usize,
-    /// Messages that were still in progress at the deadline, or were left unprocessed after later messages had overtaken them. The next owner receives them.
+    /// Messages that were still in progress at the deadline, or were left unprocessed after later messages
+    /// had overtaken them. The next owner receives them.
     pub unfinished: u64,
-    /// Finished messages that the next owner receives again, because they follow an unfinished message. Behind a [stuck key](crate::GroupConsumerBuilder::ordered_by_key), this count is an upper bound.
+    /// Finished messages that the next owner receives again, because they follow an unfinished message.
+    /// Behind a [stuck key](crate::GroupConsumerBuilder::ordered_by_key), this count is an upper bound.
     pub repeated: u64,
     /// Messages that this member moved to the dead-letter queue, or gave up on if it broadcasts.
     pub dead_letters: u64,
@@ -102,7 +108,8 @@ pub struct GroupShutdownReport {
     pub skipped: u64,
     /// How many times a queue was found to have lost its newest messages, for example after a failover.
     pub truncated: u64,
-    /// Whether all brokers confirmed that the member left the group. If not, its queues have no owner until its connections close, for at most 120 s.
+    /// Whether all brokers confirmed that the member left the group. If not, its queues have no owner until
+    /// its connections close, for at most 120 s.
     pub left: bool,
 }
 
@@ -201,10 +208,12 @@ impl Member {
         }
     }
 
-    /// Starts leaving the group. Handlers are cancelled after `time`. With `None`, a deadline from an earlier call is kept, or else the `handover_timeout` applies.
+    /// Starts leaving the group. Handlers are cancelled after `time`. With `None`, a deadline from an earlier
+    /// call is kept, or else the `handover_timeout` applies.
     pub(super) fn close(&self, time: Option<Duration>) {
         let after = |time: Duration| Instant::now() + time.min(FOR_EVER);
-        // Close the buffer first: the tasks release queues as soon as they see `stop_at`, and only a closed buffer counts those queues for the report.
+        // Close the buffer first: the tasks release queues as soon as they see `stop_at`, and only a closed
+        // buffer counts those queues for the report.
         self.fetcher.update(|buffer| buffer.close(Phase::Draining));
         self.stop_at.send_modify(|at| match time {
             Some(time) => *at = Some(after(time)),
@@ -256,7 +265,8 @@ impl Member {
         }
     }
 
-    /// Locks the state. The buffer's lock may be taken while this lock is held, but never the other way round.
+    /// Locks the state. The buffer's lock may be taken while this lock is held, but never the other way
+    /// round.
     pub(super) fn state(&self) -> MutexGuard<'_, MemberState> {
         self.state.lock()
     }
@@ -271,7 +281,9 @@ impl fmt::Debug for Member {
     }
 }
 
-/// Sends a final unlock or unregistration, whose loss would block queues for a minute or two. Retries once after a quick failure, such as a busy broker or a closed connection. Returns whether the request succeeded.
+/// Sends a final unlock or unregistration, whose loss would block queues for a minute or two. Retries once
+/// after a quick failure, such as a busy broker or a closed connection. Returns whether the request
+/// succeeded.
 pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
     let again_at = Instant::now() + MIN_PAUSE;
     let has_succeeded = request().await;

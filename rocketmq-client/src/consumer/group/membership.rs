@@ -1,8 +1,12 @@
-//! The task that keeps a member registered at one server, and polls that server's member list. The main task (`rebalance.rs`) spawns one per server, and receives each [`Listing`].
+//! The task that keeps a member registered at one server, and polls that server's member list. The main task
+//! (`rebalance.rs`) spawns one per server, and receives each [`Listing`].
 //!
-//! A server lists an id once per connection that has sent a heartbeat, and nobody would read the queues assigned to a duplicate entry. An old connection cannot always be unregistered, because it may be unresponsive. A new connection therefore registers only once the id is no longer listed.
+//! A server lists an id once per connection that has sent a heartbeat, and nobody would read the queues
+//! assigned to a duplicate entry. An old connection cannot always be unregistered, because it may be
+//! unresponsive. A new connection therefore registers only once the id is no longer listed.
 //!
-//! If the member has to leave before then, it closes the old connection. Sends that used that connection then get no late responses.
+//! If the member has to leave before then, it closes the old connection. Sends that used that connection then
+//! get no late responses.
 
 mod differences;
 pub(super) mod request_mode;
@@ -75,7 +79,8 @@ impl Membership {
         }
     }
 
-    /// Stays registered and reports the member list until `leave` is cancelled. Returns whether the server confirmed the unregistration.
+    /// Stays registered and reports the member list until `leave` is cancelled. Returns whether the server
+    /// confirmed the unregistration.
     pub(super) async fn run(
         mut self,
         notice: Arc<Notify>,
@@ -83,7 +88,8 @@ impl Membership {
         report: impl Fn(Listing),
     ) -> bool {
         let mut pauses = POLL_PAUSES;
-        // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the unregistration.
+        // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the
+        // unregistration.
         while !leave.is_cancelled() {
             let listing = self.refresh().await.unwrap_or_else(Listing::Failed);
             let needs_no_list = self.member.is_broadcast() && matches!(listing, Listing::Members(_));
@@ -100,7 +106,8 @@ impl Membership {
                 self.compare().await;
             }
             if needs_no_list && self.is_current() {
-                // A broadcasting member's queues do not depend on the other members, and the list can be long.
+                // A broadcasting member's queues do not depend on the other members, and the list can be
+                // long.
                 self.renew_until_failure(&leave).await;
                 continue;
             }
@@ -168,7 +175,8 @@ impl Membership {
 
     /// Reads the list of members, and registers this member if it is missing or its heartbeat is due.
     async fn refresh(&mut self) -> Result<Listing, OperationError> {
-        // This comparison must not run between the list and the renewing heartbeat: the connection could change unnoticed meanwhile.
+        // This comparison must not run between the list and the renewing heartbeat: the connection could
+        // change unnoticed meanwhile.
         if self.is_current() && Instant::now() >= self.next_heartbeat {
             self.compare().await;
         }
@@ -209,7 +217,8 @@ impl Membership {
         }
     }
 
-    /// Warns that this member is missing from `listed`, if there are other members that may have taken its queues.
+    /// Warns that this member is missing from `listed`, if there are other members that may have taken its
+    /// queues.
     fn log_absence(&self, listed: &[String]) {
         let Member { client, group, .. } = &*self.member;
         let peer = &self.peer;
@@ -236,7 +245,8 @@ impl Membership {
         self.member.list_at(&self.peer).await
     }
 
-    /// Registers the current connection. The heartbeat is not resent on another connection, which would list the id twice.
+    /// Registers the current connection. The heartbeat is not resent on another connection, which would list
+    /// the id twice.
     async fn send_heartbeat(&mut self) -> Result<(), OperationError> {
         let transport = &self.member.client.transport;
         let consumer_data_set = vec![self.member.consumer_data()];
@@ -271,7 +281,9 @@ impl Membership {
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 /// How soon the list is read again while it is incomplete, or while an old connection is still registered.
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);
-/// How long the other members may need to register again at a server that has forgotten them: their longest backoff, plus a second for the attempt.
+/// How long the other members may need to register again at a server that has forgotten them: their longest
+/// backoff, plus a second for the attempt.
 const RETURN_OF_MEMBERS: Duration = MAX_PAUSE.saturating_add(Duration::from_secs(1));
-/// How long a leaving member waits for other requests on a retired connection to complete, and for the server to notice the close.
+/// How long a leaving member waits for other requests on a retired connection to complete, and for the server
+/// to notice the close.
 const END_OF_CONNECTION: Duration = Duration::from_secs(3);

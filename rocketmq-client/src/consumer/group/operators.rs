@@ -1,4 +1,5 @@
-//! Handles the requests that brokers send to a member, mostly on behalf of operator tools, and samples the statistics that those tools show.
+//! Handles the requests that brokers send to a member, mostly on behalf of operator tools, and samples the
+//! statistics that those tools show.
 
 mod direct;
 mod running_info;
@@ -55,7 +56,8 @@ impl Member {
         }
     }
 
-    /// Applies an offset reset that the broker has not stored. The request lists all queues, and the member applies the offsets of its own queues.
+    /// Applies an offset reset that the broker has not stored. The request lists all queues, and the member
+    /// applies the offsets of its own queues.
     async fn reset(&self, broker: &Peer, request: &Command) {
         let Some(reset) = ResetOffsets::decode(request) else {
             return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");

@@ -1,6 +1,7 @@
 //! Backoff for the [optional requests](crate::cluster::optional) that a member sends periodically.
 //!
-//! If a server refuses or ignores such a request, the member continues without the response, warns once, and backs off from that server.
+//! If a server refuses or ignores such a request, the member continues without the response, warns once, and
+//! backs off from that server.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -16,9 +17,11 @@ use crate::{
 /// A request that a member can do without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum OptionalRequest {
-    /// Locks and unlocks for `<group>%handover` (41, 42). Without them, a hand-over takes longer or repeats messages.
+    /// Locks and unlocks for `<group>%handover` (41, 42). Without them, a hand-over takes longer or repeats
+    /// messages.
     HandoverLock,
-    /// The connections of the group (203). Without them, the member does not warn of other members that differ.
+    /// The connections of the group (203). Without them, the member does not warn of other members that
+    /// differ.
     Comparison,
     /// The assignment of a topic (400). Without it, the member does not warn of a group that is set to POP.
     RequestMode,
@@ -44,7 +47,8 @@ struct ServerPause {
 }
 
 impl OptionalRequests {
-    /// Awaits `call`, which sends `request` to `peer`. During a pause it sends nothing, and returns the last error of that server.
+    /// Awaits `call`, which sends `request` to `peer`. During a pause it sends nothing, and returns the last
+    /// error of that server.
     ///
     /// `warn` is called only for the first [unserved](is_unserved) error of each kind of request.
     pub(super) async fn call<T>(

@@ -101,10 +101,12 @@ pub(super) async fn run(member: Arc<Member>) {
     member.fetcher.stopping.run_until_cancelled(member.fetcher.deliveries.handlers.wait()).await;
 }
 
-/// Stores a new group's start position in the topic with this index, even if the member is not assigned any of its queues yet.
+/// Stores a new group's start position in the topic with this index, even if the member is not assigned any
+/// of its queues yet.
 async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) {
     let mut pauses = POLL_PAUSES;
-    // The first route also starts the registration, so the offsets are read concurrently with it. The registration creates the group at the brokers, usually before the first commit would have to.
+    // The first route also starts the registration, so the offsets are read concurrently with it. The
+    // registration creates the group at the brokers, usually before the first commit would have to.
     has_route.notified().await;
     // The error is not reported here, because the pulls report a broker that fails.
     while member.fetcher.topics[topic].start.decide().await.is_err() {
@@ -179,7 +181,8 @@ impl Rebalancer {
         }
     }
 
-    /// Takes over the queues of an earlier main task whose runtime has shut down. They form the share until the first rebalance.
+    /// Takes over the queues of an earlier main task whose runtime has shut down. They form the share until
+    /// the first rebalance.
     fn adopt(&mut self) {
         for queue in self.member.fetcher.queues(|_| true) {
             // An empty list of changes starts the task of the broker, which continues the queues there.
@@ -332,7 +335,8 @@ impl Rebalancer {
             view.share = share;
             member.metrics[index].rebalanced();
         }
-        // Acquiring a queue depends on the siblings, and pulling depends on its buffer capacity. The broker tasks may run immediately on another thread, so set both before sending the changes.
+        // Acquiring a queue depends on the siblings, and pulling depends on its buffer capacity. The broker
+        // tasks may run immediately on another thread, so set both before sending the changes.
         self.record_siblings();
         self.share_buffer();
         for (broker, changes) in changes {
@@ -362,7 +366,8 @@ impl Rebalancer {
         let fetcher = &self.member.fetcher;
         let all = self.topics.iter().map(|view| view.queues.len()).sum::<usize>();
         fetcher.update(|buffer| buffer.share_among(own.len()));
-        // Idle long polls must leave capacity for queues that the member may be assigned later, and for queues with a backlog.
+        // Idle long polls must leave capacity for queues that the member may be assigned later, and for
+        // queues with a backlog.
         fetcher.window.set_requesters(own.len().max((2 * all).min(fetcher.window.limits.messages)));
         self.member.state().share = own;
     }

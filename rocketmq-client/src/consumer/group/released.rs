@@ -8,8 +8,10 @@ use crate::message::queue::MessageQueue;
 pub struct ReleasedQueue {
     /// The queue.
     pub queue: MessageQueue,
-    /// The offset of the first unfinished message, where the next owner should start. `None` if the queue had no position yet.
+    /// The offset of the first unfinished message, where the next owner should start. `None` if the queue had
+    /// no position yet.
     pub offset: Option<i64>,
-    /// Whether the member lost the queue's lock, for example because its process was suspended. Another member may have made progress since, so `offset` must not overwrite a later offset.
+    /// Whether the member lost the queue's lock, for example because its process was suspended. Another
+    /// member may have made progress since, so `offset` must not overwrite a later offset.
     pub is_lost: bool,
 }

@@ -28,7 +28,8 @@ pub(super) async fn follow(member: Arc<Member>, topic: usize, report: impl Fn(Ar
     }
 }
 
-/// Watches the retry topic, which may be missing at first. A broker creates it at the first heartbeat, or at the first failed message if it is behind the proxy.
+/// Watches the retry topic, which may be missing at first. A broker creates it at the first heartbeat, or at
+/// the first failed message if it is behind the proxy.
 async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<TopicRoute>)) {
     let routes = &member.client.routes;
     let mut pauses = Backoff::new(MIN_PAUSE, RETRY_LOOKUP);

@@ -7,7 +7,8 @@ use crate::{
     offsets::{OffsetError, OffsetResults, Offsets, TimeBoundary},
 };
 
-/// A position in a queue at which a [`GroupConsumer`](crate::GroupConsumer) or a [`PullConsumer`](crate::PullConsumer) starts or resumes reading.
+/// A position in a queue at which a [`GroupConsumer`](crate::GroupConsumer) or a
+/// [`PullConsumer`](crate::PullConsumer) starts or resumes reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum QueuePosition {
@@ -23,17 +24,22 @@ pub enum QueuePosition {
 
 /// What a [`PullConsumer`](crate::PullConsumer) does when its next offset is out of range for a queue.
 ///
-/// The offset is before the start of the queue if messages were deleted before they were received. It is past the end if the topic was recreated or the broker lost messages.
+/// The offset is before the start of the queue if messages were deleted before they were received. It is past
+/// the end if the topic was recreated or the broker lost messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum InvalidOffset {
     /// Resume at the first message that the consumer may not have received yet. This is the default.
     ///
-    /// If the offset is past the end of the queue, the consumer resumes at the first message that was stored after the last one it pulled. If it has not pulled any, it resumes at the first message stored since the broker's last restart or election. In that case the whole queue is read if no message can be shown to be older, or if the offset is past the end by more than a fifth of the queue's length.
+    /// If the offset is past the end of the queue, the consumer resumes at the first message that was stored
+    /// after the last one it pulled. If it has not pulled any, it resumes at the first message stored since
+    /// the broker's last restart or election. In that case the whole queue is read if no message can be shown
+    /// to be older, or if the offset is past the end by more than a fifth of the queue's length.
     #[default]
     Earliest,
     /// Resume at the end of the queue, so that only new messages are received.
     Latest,
-    /// Stop reading the queue. [`receive`](crate::PullConsumer::receive) returns an error once, and [`seek`](crate::PullConsumer::seek) resumes the queue.
+    /// Stop reading the queue. [`receive`](crate::PullConsumer::receive) returns an error once, and
+    /// [`seek`](crate::PullConsumer::seek) resumes the queue.
     Fail,
 }
 

@@ -1,4 +1,5 @@
-//! Finds the first message that a queue stored after it lost messages. The search skips only messages that provably predate the loss.
+//! Finds the first message that a queue stored after it lost messages. The search skips only messages that
+//! provably predate the loss.
 
 use std::{
     net::SocketAddr,
@@ -30,12 +31,14 @@ use crate::{
 pub(crate) struct Origin {
     pub(crate) stored_at: SystemTime,
     pub(crate) store_host: SocketAddr,
-    /// The server that put the message into this queue. `None` for a delayed, retried or transactional message, which keeps its original store host whichever server moved it.
+    /// The server that put the message into this queue. `None` for a delayed, retried or transactional
+    /// message, which keeps its original store host whichever server moved it.
     server: Option<SocketAddr>,
 }
 
 impl Origin {
-    /// Extracts the origin of the message at `offset` from a pull result. `None` if that message is missing or unreadable.
+    /// Extracts the origin of the message at `offset` from a pull result. `None` if that message is missing
+    /// or unreadable.
     pub(crate) fn of(status: PullStatus, response: &PullResponse, offset: i64) -> Option<Self> {
         let PullStatus::Found(body) = status else { return None };
         let offset = offset.saturating_sub(response.offset_delta.unwrap_or(0));
@@ -52,12 +55,14 @@ impl Origin {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Master {
     booted: Option<SystemTime>,
-    /// The address that the master writes into its records. The route may list a different address, such as a proxy's.
+    /// The address that the master writes into its records. The route may list a different address, such as a
+    /// proxy's.
     store_host: Option<SocketAddr>,
 }
 
 impl Master {
-    /// Queries the boot time and address of the master at `peer`, which requires a cluster permission. Warns if the boot time is withheld. Fails if the master is busy or unreachable.
+    /// Queries the boot time and address of the master at `peer`, which requires a cluster permission. Warns
+    /// if the boot time is withheld. Fails if the master is busy or unreachable.
     pub(crate) async fn ask(
         client: &ClientCore,
         peer: &Peer,
@@ -97,11 +102,15 @@ impl Master {
     }
 }
 
-/// Finds where a group resumes when its `offset` is past the queue's `stored` range, and it is unknown which messages the group has consumed.
+/// Finds where a group resumes when its `offset` is past the queue's `stored` range, and it is unknown which
+/// messages the group has consumed.
 ///
-/// If the offset is past the end by more than a fifth of the queue's length, the topic is assumed to be recreated, and the group starts at the first message. Otherwise it resumes after the last message that provably predates the outage, or at the first message if there is none.
+/// If the offset is past the end by more than a fifth of the queue's length, the topic is assumed to be
+/// recreated, and the group starts at the first message. Otherwise it resumes after the last message that
+/// provably predates the outage, or at the first message if there is none.
 ///
-/// If the master's address is unknown (no cluster permission, a proxy, or a host name in `brokerIP1`), an election is detected only after the new master has stored a message.
+/// If the master's address is unknown (no cluster permission, a proxy, or a host name in `brokerIP1`), an
+/// election is detected only after the new master has stored a message.
 pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     offset: i64,
     stored: Range<i64>,
@@ -109,20 +118,24 @@ pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>,
     read: impl Fn(i64) -> F,
 ) -> Result<i64, OperationError> {
     if stored.is_empty() || offset.abs_diff(stored.end) > stored.end.abs_diff(stored.start) / 5 {
-        // An outage does not lose this much. In a recreated topic, the group has consumed none of the messages, however old they are.
+        // An outage does not lose this much. In a recreated topic, the group has consumed none of the
+        // messages, however old they are.
         return Ok(stored.start);
     }
     let mut master = master.await?;
     if master.store_host.is_none() {
-        // Assume that the current master stored the last message. If it did not, this only causes more duplicates.
+        // Assume that the current master stored the last message. If it did not, this only causes more
+        // duplicates.
         master.store_host = read(stored.end - 1).await?.and_then(|last| last.server);
     }
     first_new(stored, read, |message| !master.proves_old(message)).await
 }
 
-/// Returns the offset from which all `stored` messages are new, or the end of the range if the last message is old.
+/// Returns the offset from which all `stored` messages are new, or the end of the range if the last message
+/// is old.
 ///
-/// Reads single messages in an exponential search from the end, followed by a binary search. An unreadable message counts as new.
+/// Reads single messages in an exponential search from the end, followed by a binary search. An unreadable
+/// message counts as new.
 pub(crate) async fn first_new<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     stored: Range<i64>,
     read: impl Fn(i64) -> F,
@@ -143,7 +156,8 @@ pub(crate) async fn first_new<F: Future<Output = Result<Option<Origin>, Operatio
     Ok(high)
 }
 
-/// Sends an optional request. The inner error means that the server does not serve it. The outer error is transient, so a later request may succeed.
+/// Sends an optional request. The inner error means that the server does not serve it. The outer error is
+/// transient, so a later request may succeed.
 async fn call_optional<O: Operation>(
     client: &ClientCore,
     peer: &Peer,

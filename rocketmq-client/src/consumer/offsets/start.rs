@@ -1,8 +1,13 @@
 //! Determines where a queue starts, for all kinds of consumer.
 //!
-//! A queue starts at its group's committed offset. `Latest` applies only to a new group: a consumer that finds no offset in any of the topic's queues stores start offsets for all of them. After that, a queue without an offset must have been added later or lost its offset, so it starts at its first message. The same applies if it is unknown whether the group is new. These rules do not depend on a consumer's age or on the time of day.
+//! A queue starts at its group's committed offset. `Latest` applies only to a new group: a consumer that
+//! finds no offset in any of the topic's queues stores start offsets for all of them. After that, a queue
+//! without an offset must have been added later or lost its offset, so it starts at its first message. The
+//! same applies if it is unknown whether the group is new. These rules do not depend on a consumer's age or
+//! on the time of day.
 //!
-//! The tasks for all of a topic's queues call one [`GroupStart`] concurrently. The first task that needs to know decides whether the group is new, and the others wait for that decision.
+//! The tasks for all of a topic's queues call one [`GroupStart`] concurrently. The first task that needs to
+//! know decides whether the group is new, and the others wait for that decision.
 
 use std::{
     collections::BTreeMap,
@@ -51,7 +56,9 @@ pub(crate) struct GroupStart {
 #[derive(Debug)]
 pub(crate) struct StartRule {
     pub(crate) position: QueuePosition,
-    /// [`Uncommitted::Zero`] if a new group starts *young* queues at offset 0. A queue is young while its first message is still in the broker's memory; the broker then reports 0 for a group without an offset.
+    /// [`Uncommitted::Zero`] if a new group starts *young* queues at offset 0. A queue is young while its
+    /// first message is still in the broker's memory; the broker then reports 0 for a group without an
+    /// offset.
     pub(crate) young_queues: Uncommitted,
     /// The consumer's queues. `None` means all queues of the topic.
     pub(crate) queues: Option<Vec<MessageQueue>>,
@@ -72,11 +79,13 @@ pub(crate) struct Start {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     New,
-    /// At least one queue has an offset. The group may still be new, with another consumer in the middle of storing its start offsets.
+    /// At least one queue has an offset. The group may still be new, with another consumer in the middle of
+    /// storing its start offsets.
     HasOffsets,
     /// A broker could not be queried, so the group may have offsets there.
     Unknown,
-    /// The brokers withhold their end offsets, and no committed offset was seen. They choose a POP consumer's start themselves.
+    /// The brokers withhold their end offsets, and no committed offset was seen. They choose a POP consumer's
+    /// start themselves.
     LeftToBrokers,
 }
 
@@ -94,7 +103,8 @@ impl GroupStart {
         self.monitor.begin();
     }
 
-    /// Finds the start offset of `queue`, which was assigned at `since`. Fails rather than guessing if the broker does not respond.
+    /// Finds the start offset of `queue`, which was assigned at `since`. Fails rather than guessing if the
+    /// broker does not respond.
     pub(crate) fn find<'a>(
         &'a self,
         queue: &'a MessageQueue,
@@ -105,7 +115,8 @@ impl GroupStart {
             let mut stored = self.stored(queue).await?;
             let mut position = self.position();
             if stored.is_none() && position == QueuePosition::Latest {
-                // Wait for the master: a replica may simply lack the offset, and the group would then get all messages again. The caller retries after this error.
+                // Wait for the master: a replica may simply lack the offset, and the group would then get all
+                // messages again. The caller retries after this error.
                 if (lacked_master || self.store.lacks_master(queue)) && since.at.elapsed() < MAX_MASTER_WAIT {
                     return Err(OffsetError::NoSuchBroker);
                 }
@@ -118,14 +129,17 @@ impl GroupStart {
             let is_provisional = lacked_master || self.store.lacks_master(queue);
             let is_in_doubt = stored.is_none() && self.decision.get() == Some(&Decision::Unknown);
             if is_in_doubt && self.rule.is_stored && !is_provisional {
-                // Store the offset before the consumer's `start` returns. Otherwise the next consumer could consider the group new, and skip the messages sent in between.
+                // Store the offset before the consumer's `start` returns. Otherwise the next consumer could
+                // consider the group new, and skip the messages sent in between.
                 self.store.write_first(vec![(queue.clone(), offset)]).await;
             }
             Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
         })
     }
 
-    /// Stores start offsets for one broker's `queues`, for a POP consumer, whose offsets the broker tracks. A queue that still has no offset afterwards starts at its first message. Returns the group's existing offsets that are above zero.
+    /// Stores start offsets for one broker's `queues`, for a POP consumer, whose offsets the broker tracks. A
+    /// queue that still has no offset afterwards starts at its first message. Returns the group's existing
+    /// offsets that are above zero.
     pub(crate) async fn prepare(
         &self,
         queues: Vec<MessageQueue>,
@@ -161,13 +175,16 @@ impl GroupStart {
         Ok(())
     }
 
-    /// Whether a broker that withholds its offsets may start the group at the ends of its queues. False if the group may have run before. The decision is final, so that offsets stored by one broker do not make the group look old at the next. Cancel safe.
+    /// Whether a broker that withholds its offsets may start the group at the ends of its queues. False if
+    /// the group may have run before. The decision is final, so that offsets stored by one broker do not make
+    /// the group look old at the next. Cancel safe.
     pub(crate) async fn leave_to_brokers(&self) -> bool {
         let decision = self.decision.get_or_init(|| ready(Decision::LeftToBrokers)).await;
         matches!(decision, Decision::New | Decision::LeftToBrokers)
     }
 
-    /// The effective start position. If the consumer waited for the topic to be created, all messages are newer than the consumer, so `Latest` becomes `Earliest`.
+    /// The effective start position. If the consumer waited for the topic to be created, all messages are
+    /// newer than the consumer, so `Latest` becomes `Earliest`.
     pub(crate) fn position(&self) -> QueuePosition {
         match (self.rule.position, self.monitor.route_history()) {
             (QueuePosition::Latest, RouteHistory::Created) => QueuePosition::Earliest,
@@ -185,7 +202,8 @@ impl GroupStart {
         Ok(stored)
     }
 
-    /// Handles a queue that had no offset. Returns the offset stored in the meantime, if any, and the position to start at otherwise.
+    /// Handles a queue that had no offset. Returns the offset stored in the meantime, if any, and the
+    /// position to start at otherwise.
     async fn without_offset(
         &self,
         queue: &MessageQueue,
@@ -219,7 +237,9 @@ impl GroupStart {
         Ok(offset)
     }
 
-    /// Falls back to offset 0 if the broker refuses or ignores the query for the queue's first offset. Java consumers never send that query, and also start at 0. The first pull response then points to the first message.
+    /// Falls back to offset 0 if the broker refuses or ignores the query for the queue's first offset. Java
+    /// consumers never send that query, and also start at 0. The first pull response then points to the first
+    /// message.
     fn without_first(&self, queue: &MessageQueue, error: OffsetError) -> Result<i64, OffsetError> {
         let is_withheld = match &error {
             OffsetError::Operation(error) => is_rejection(error),
@@ -236,7 +256,8 @@ impl GroupStart {
         Ok(0)
     }
 
-    /// Stores the start offsets if the group is new. The first call that gets a broker's response makes the decision. Cancel safe.
+    /// Stores the start offsets if the group is new. The first call that gets a broker's response makes the
+    /// decision. Cancel safe.
     pub(crate) async fn decide(&self) -> Result<(), OffsetError> {
         if self.position() == QueuePosition::Latest {
             self.decision().await?;
@@ -258,7 +279,8 @@ impl GroupStart {
             if has_offset(&first) {
                 return Ok(Decision::HasOffsets);
             }
-            // Read the end offsets first. If no committed offset is found afterwards, they predate the moment at which any consumer in the group told its application that it had started.
+            // Read the end offsets first. If no committed offset is found afterwards, they predate the moment
+            // at which any consumer in the group told its application that it had started.
             let mut ends = self.ends(queues.clone()).await;
             if let Some(Err(error)) = ends.first()
                 && ends.iter().all(Result::is_err)
@@ -319,7 +341,8 @@ impl GroupStart {
         join_all(queues.iter().zip(ends).map(|(queue, end)| self.or_young(queue, end))).await
     }
 
-    /// If the broker refused the query behind `found`, falls back to 0 for a young queue that a new group would start at 0 anyway. This check needs no extra permission.
+    /// If the broker refused the query behind `found`, falls back to 0 for a young queue that a new group
+    /// would start at 0 anyway. This check needs no extra permission.
     async fn or_young(
         &self,
         queue: &MessageQueue,
@@ -357,7 +380,8 @@ impl GroupStart {
     }
 
     async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {
-        // A broker can lose one of a group's first two commits if they arrive concurrently, so read them back.
+        // A broker can lose one of a group's first two commits if they arrive concurrently, so read them
+        // back.
         for _ in 0..STORE_ATTEMPTS {
             self.store.write_first(starts.clone()).await;
             let stored = self.store.read(Uncommitted::NotFound, names(&starts)).await;
@@ -373,7 +397,8 @@ impl GroupStart {
         self.store.flush().await;
     }
 
-    /// Waits while more queues are getting offsets, because another consumer may be storing a new group's start offsets.
+    /// Waits while more queues are getting offsets, because another consumer may be storing a new group's
+    /// start offsets.
     async fn wait_for_others(&self) {
         let mut missing = self.queues().await.unwrap_or_default();
         let mut before = None;
@@ -416,7 +441,8 @@ fn has_offset(stored: &[Result<Option<i64>, OffsetError>]) -> bool {
     stored.iter().any(|offset| matches!(offset, Ok(Some(_))))
 }
 
-/// Retries the reads that timed out, once. Otherwise a single lost response would leave it unknown whether the group is new, and a new group would get the whole backlog.
+/// Retries the reads that timed out, once. Otherwise a single lost response would leave it unknown whether
+/// the group is new, and a new group would get the whole backlog.
 async fn retry_unanswered<T, F: Future<Output = Vec<Result<T, OffsetError>>>>(
     queues: &[MessageQueue],
     results: &mut [Result<T, OffsetError>],
@@ -466,10 +492,12 @@ impl StartTime {
         }
     }
 
-    /// The end offsets of `queues` at this time. If the brokers could not be queried promptly, the results may be lower than the true ends.
+    /// The end offsets of `queues` at this time. If the brokers could not be queried promptly, the results
+    /// may be lower than the true ends.
     async fn ends(self, store: &OffsetStore, queues: Vec<MessageQueue>) -> Vec<Result<i64, OffsetError>> {
         let offsets = &store.offsets;
-        // After this long, the broker is slow or has failed before, and its current end could skip new messages.
+        // After this long, the broker is slow or has failed before, and its current end could skip new
+        // messages.
         let ends = if self.has_waited || self.at.elapsed() >= MAX_SILENCE {
             offsets.end_before(self.at, &store.group, queues).await
         } else {
@@ -481,6 +509,7 @@ impl StartTime {
 
 /// How long to wait for progress from another consumer that may be storing start offsets.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
-/// How long a queue without an offset waits for its master before trusting a replica. This is longer than a master takes to restart.
+/// How long a queue without an offset waits for its master before trusting a replica. This is longer than a
+/// master takes to restart.
 const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
 const STORE_ATTEMPTS: usize = 2;

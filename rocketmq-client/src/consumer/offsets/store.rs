@@ -1,4 +1,5 @@
-//! Reads and writes a consumer's committed offsets, at the brokers or in a local file. Used to find start offsets, to commit, and to check for resets.
+//! Reads and writes a consumer's committed offsets, at the brokers or in a local file. Used to find start
+//! offsets, to commit, and to check for resets.
 
 mod file;
 mod replicas;
@@ -23,7 +24,8 @@ use crate::{
 pub(crate) struct OffsetStore {
     pub(crate) client: Arc<ClientCore>,
     pub(crate) group: Arc<str>,
-    /// The handle for offset reads. It does not log failures, because the caller reports them. Reads go to a replica while the master is down.
+    /// The handle for offset reads. It does not log failures, because the caller reports them. Reads go to a
+    /// replica while the master is down.
     pub(crate) offsets: Offsets,
     pub(crate) file: Option<Arc<OffsetFile>>,
     replicas: Arc<ReplicaCopies>,
@@ -74,7 +76,8 @@ impl OffsetStore {
         self.file.is_none() && self.client.routes.lacks_master(queue.topic(), queue.broker())
     }
 
-    /// Reads the committed offset of each queue. `otherwise` selects what brokers return for a queue without one.
+    /// Reads the committed offset of each queue. `otherwise` selects what brokers return for a queue without
+    /// one.
     pub(crate) fn read(
         &self,
         otherwise: Uncommitted,
@@ -94,7 +97,8 @@ impl OffsetStore {
         })
     }
 
-    /// Reads an offset from the file. Warns if it may be missing because the file is from another cluster, or because brokers were renamed.
+    /// Reads an offset from the file. Warns if it may be missing because the file is from another cluster, or
+    /// because brokers were renamed.
     fn read_file(&self, file: &OffsetFile, queue: &MessageQueue) -> Option<i64> {
         if let Some(offset) = file.offset(queue) {
             return Some(offset);
@@ -139,9 +143,11 @@ impl OffsetStore {
         })
     }
 
-    /// Commits `offsets` at the masters, and copies the confirmed offsets to the replicas in the background. Failures are logged.
+    /// Commits `offsets` at the masters, and copies the confirmed offsets to the replicas in the background.
+    /// Failures are logged.
     ///
-    /// Unconfirmed offsets are not copied: if the master is gone, a replica may have been elected and may store different messages below the offset.
+    /// Unconfirmed offsets are not copied: if the master is gone, a replica may have been elected and may
+    /// store different messages below the offset.
     pub(crate) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
         let calls = self.offsets.clone().repeated();
         let results = calls.commit(&self.group, offsets.clone()).await;

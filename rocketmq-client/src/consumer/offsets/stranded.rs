@@ -1,6 +1,8 @@
 //! Warns about messages in a retry topic that belongs to the group, but that this consumer does not read.
 //!
-//! Group consumers retry through `%RETRY%<group>`, while unordered POP consumers use a separate topic. A group that switches its kind of consumer leaves its pending retries behind, and its lag does not show them.
+//! Group consumers retry through `%RETRY%<group>`, while unordered POP consumers use a separate topic. A
+//! group that switches its kind of consumer leaves its pending retries behind, and its lag does not show
+//! them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +32,8 @@ pub(crate) enum OwnRetries {
     None,
 }
 
-/// Checks the retry topics that this consumer does not read, and warns once for each that has unread messages.
+/// Checks the retry topics that this consumer does not read, and warns once for each that has unread
+/// messages.
 pub(crate) fn warn_of_stranded<'a>(
     store: &'a OffsetStore,
     topics: &[Arc<str>],
@@ -77,7 +80,8 @@ fn other_retry_topics(
     pairs
 }
 
-/// Counts the unread messages in `topic`. Failed queries count as zero, so the consumer does not need permission for them.
+/// Counts the unread messages in `topic`. Failed queries count as zero, so the consumer does not need
+/// permission for them.
 async fn unread_in_topic(store: &OffsetStore, topic: &Arc<str>) -> u64 {
     let Some(route) = store.client.routes.uncached(topic).await else { return 0 };
     let mut unread = 0_u64;
@@ -100,7 +104,8 @@ async fn unread_in_queue(store: &OffsetStore, queue: &MessageQueue, master: &Pee
     end.saturating_sub(committed.max(first)?).try_into().ok()
 }
 
-/// When to check, relative to the consumer's start. A message reaches its retry topic only after its invisible time or retry delay, which is up to two hours by default.
+/// When to check, relative to the consumer's start. A message reaches its retry topic only after its
+/// invisible time or retry delay, which is up to two hours by default.
 const CHECKS: [Duration; 4] = [
     Duration::from_secs(10),
     Duration::from_secs(2 * 60),

@@ -1,6 +1,8 @@
 //! Batches a POP consumer's acks, with one queue per broker.
 //!
-//! The settler calls [`AckQueues::ack`], and background acks use [`AckQueues::ack_then`]. Both enqueue the ack. A [`Flush`] task sends each request, so no ack depends on another caller's future being polled. The `Drop` of a flush starts the next flush.
+//! The settler calls [`AckQueues::ack`], and background acks use [`AckQueues::ack_then`]. Both enqueue the
+//! ack. A [`Flush`] task sends each request, so no ack depends on another caller's future being polled. The
+//! `Drop` of a flush starts the next flush.
 
 use std::{
     collections::BTreeMap,
@@ -45,7 +47,9 @@ use crate::{
 
 /// Sends a consumer's acks. Acks for the same broker share a request if they are ready at the same time.
 ///
-/// An ack is sent immediately unless an ack request to its broker is in flight. In that case it waits up to [`MAX_FLUSH_WAIT`] for the response, and shares the next request with all other waiting acks. Once [`ENOUGH_ACKS`] are waiting, they are sent without further delay.
+/// An ack is sent immediately unless an ack request to its broker is in flight. In that case it waits up to
+/// [`MAX_FLUSH_WAIT`] for the response, and shares the next request with all other waiting acks. Once
+/// [`ENOUGH_ACKS`] are waiting, they are sent without further delay.
 #[derive(Debug)]
 pub(super) struct AckQueues {
     transport: Transport,
@@ -64,13 +68,17 @@ pub(super) struct AckQueues {
 #[derive(Debug, Default)]
 struct AckQueue {
     waiting: Vec<WaitingAck>,
-    /// Whether a [leading](Role::Leading) flush exists. That flush either takes the waiting acks or starts the next flush.
+    /// Whether a [leading](Role::Leading) flush exists. That flush either takes the waiting acks or starts
+    /// the next flush.
     has_flush: bool,
     /// Whether a flush is about to take the waiting acks.
     is_flush_due: bool,
-    /// Whether the broker lacks batch acks, as do versions before 5.1.3, or before 5.1.4 for ordered messages.
+    /// Whether the broker lacks batch acks, as do versions before 5.1.3, or before 5.1.4 for ordered
+    /// messages.
     is_single_only: bool,
-    /// The last flush's timer, kept only as an optimisation. Registering a runtime's earliest timer wakes a thread with a system call. While this timer is pending, the timers of later acks and flushes are not the earliest.
+    /// The last flush's timer, kept only as an optimisation. Registering a runtime's earliest timer wakes a
+    /// thread with a system call. While this timer is pending, the timers of later acks and flushes are not
+    /// the earliest.
     last_timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -79,7 +87,8 @@ impl AckQueue {
         self.has_flush || !self.waiting.is_empty()
     }
 
-    /// Returns the role of the flush that the caller must start, if any. An idle queue frees the memory left over from a burst.
+    /// Returns the role of the flush that the caller must start, if any. An idle queue frees the memory left
+    /// over from a burst.
     fn next_flush(&mut self) -> Option<Role> {
         self.flush_from(ENOUGH_ACKS)
     }
@@ -143,7 +152,8 @@ impl fmt::Debug for Waiter {
 #[derive(Clone, Debug)]
 pub(super) enum AckResult {
     Ended(Result<(), OperationError>),
-    /// The ack must be sent in its own request. Holds the error of the batch request, if the ack was part of one.
+    /// The ack must be sent in its own request. Holds the error of the batch request, if the ack was part of
+    /// one.
     Separate(Option<OperationError>),
 }
 
@@ -165,7 +175,8 @@ impl AckQueues {
         }
     }
 
-    /// Acks a message at `broker`. If the future is dropped before the request is created, the ack is not sent.
+    /// Acks a message at `broker`. If the future is dropped before the request is created, the ack is not
+    /// sent.
     pub(super) async fn ack(
         self: &Arc<Self>,
         broker: &BrokerAddress,
@@ -181,10 +192,13 @@ impl AckQueues {
         );
         let result = match until(deadline.at(), &mut result).await {
             Some(result) => result.ok(),
-            // The deadline passed in the queue. Submit the ack anyway, so that the transport creates the timeout error.
+            // The deadline passed in the queue. Submit the ack anyway, so that the transport creates the
+            // timeout error.
             None if self.withdraw(broker, number) => Some(AckResult::Separate(None)),
             None => {
-                // The ack is in flight. A request with a fixed deadline times out now, but one that is limited by silence can take longer. The wait needs a limit, because the flush's runtime may not be running.
+                // The ack is in flight. A request with a fixed deadline times out now, but one that is
+                // limited by silence can take longer. The wait needs a limit, because the flush's runtime may
+                // not be running.
                 let wait = if self.limit == TimeLimit::Silence { MAX_SILENCE } else { MAX_FLUSH_WAIT };
                 timeout(wait, result).await.ok().and_then(Result::ok)
             }
@@ -196,7 +210,8 @@ impl AckQueues {
         }
     }
 
-    /// Acks a message at `broker` without a future. `on_result` may be called at once, and has to [`complete`](Self::complete) the ack.
+    /// Acks a message at `broker` without a future. `on_result` may be called at once, and has to
+    /// [`complete`](Self::complete) the ack.
     pub(super) fn ack_then(
         self: &Arc<Self>,
         broker: &BrokerAddress,
@@ -302,7 +317,8 @@ impl AckQueues {
             () = all_dropped(&mut waiters) => return,
         };
         let result = match sent {
-            // A single ack may have caused the error, or the broker lacks batch acks. Resend each ack separately.
+            // A single ack may have caused the error, or the broker lacks batch acks. Resend each ack
+            // separately.
             Err(error @ OperationError::Answer { code, .. })
                 if handles.len() > 1 && retry_after(&error).is_none() =>
             {
@@ -369,12 +385,14 @@ struct Flush {
 enum Role {
     /// Later acks wait until this flush is dropped, which starts the next flush.
     Leading,
-    /// Runs concurrently with the leading flush, because many acks are waiting or an ordered queue is stalled on them.
+    /// Runs concurrently with the leading flush, because many acks are waiting or an ordered queue is stalled
+    /// on them.
     Extra,
 }
 
 impl Flush {
-    /// Sends the waiting acks. A leading flush holds back later acks until its response, for at most [`MAX_FLUSH_WAIT`].
+    /// Sends the waiting acks. A leading flush holds back later acks until its response, for at most
+    /// [`MAX_FLUSH_WAIT`].
     async fn run(mut self) {
         // Callers whose acks have just succeeded are about to ack their next messages.
         yield_now().await;
@@ -396,7 +414,8 @@ impl Flush {
         exchange.await;
     }
 
-    /// Takes the acks for the next request, and returns their earliest deadline. Acks whose deadline is more than [`MAX_FLUSH_WAIT`] later stay queued.
+    /// Takes the acks for the next request, and returns their earliest deadline. Acks whose deadline is more
+    /// than [`MAX_FLUSH_WAIT`] later stay queued.
     fn take(&mut self) -> Option<(Vec<WaitingAck>, RequestDeadline)> {
         self.has_begun = true;
         let now = Instant::now();
@@ -424,7 +443,8 @@ impl Drop for Flush {
             drop(brokers);
             return self.queues.start_flush(&self.broker, next);
         }
-        // The flush never ran, so its runtime is shutting down, and a successor would be dropped too. Drop the background acks outside the lock. Callers withdraw their own acks at their deadlines.
+        // The flush never ran, so its runtime is shutting down, and a successor would be dropped too. Drop
+        // the background acks outside the lock. Callers withdraw their own acks at their deadlines.
         queue.is_flush_due = false;
         let is_background = |ack: &mut WaitingAck| matches!(ack.waiter, Waiter::Background(_));
         let abandoned = Vec::from_iter(queue.waiting.extract_if(.., is_background));

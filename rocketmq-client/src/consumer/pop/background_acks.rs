@@ -1,6 +1,8 @@
-//! Backpressure for background acks. Each retains its message until the broker responds, so their number and size are limited.
+//! Backpressure for background acks. Each retains its message until the broker responds, so their number and
+//! size are limited.
 //!
-//! `delivery.rs` adds each ack, and the `Drop` of its `BackgroundAck` removes it. Receivers wait here for capacity, and a shutdown waits until no ack is left.
+//! `delivery.rs` adds each ack, and the `Drop` of its `BackgroundAck` removes it. Receivers wait here for
+//! capacity, and a shutdown waits until no ack is left.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
@@ -10,7 +12,8 @@ use tokio::sync::Notify;
 pub(super) struct BackgroundAcks {
     /// The total [weight](Self::weight) of the unconfirmed acks.
     bytes: AtomicUsize,
-    /// Lets `end` skip the notification while nobody waits. A waiter sets it before checking its condition, and `end` reads it after updating `bytes`.
+    /// Lets `end` skip the notification while nobody waits. A waiter sets it before checking its condition,
+    /// and `end` reads it after updating `bytes`.
     is_watched: AtomicBool,
     ended: Notify,
 }

@@ -1,6 +1,8 @@
 //! A message of a batch that is stored as one record.
 //!
-//! A broker redelivers a record by copying it to a retry topic, but its store silently rejects a batch there (`HookUtils.checkInnerBatch`). The consumer therefore keeps each such message until it is acked, and otherwise sends a copy itself, at the latest on `Drop`.
+//! A broker redelivers a record by copying it to a retry topic, but its store silently rejects a batch there
+//! (`HookUtils.checkInnerBatch`). The consumer therefore keeps each such message until it is acked, and
+//! otherwise sends a copy itself, at the latest on `Drop`.
 
 use std::fmt;
 
@@ -40,7 +42,8 @@ impl<O> BatchMessage<O> {
     }
 }
 
-/// Sends the copy if a delivery is dropped, a handler is dropped with its run, a message expires in the buffer, or an earlier copy has failed.
+/// Sends the copy if a delivery is dropped, a handler is dropped with its run, a message expires in the
+/// buffer, or an earlier copy has failed.
 impl<O> Drop for BatchMessage<O> {
     fn drop(&mut self) {
         self.send_copy(None);

@@ -9,7 +9,10 @@ use crate::{consumer::flow::window::LONGEST_MESSAGE, message::stored::RecordSlic
 
 /// Estimates how many messages to request, from the size of earlier messages.
 ///
-/// A broker combines messages from all queues into one response, with no size limit. The bulk connection tolerates a large response after a jump in message size, unless the application has lowered `max_frame_bytes`. In that case an oversized response closes the connection, as would every retry of the same request.
+/// A broker combines messages from all queues into one response, with no size limit. The bulk connection
+/// tolerates a large response after a jump in message size, unless the application has lowered
+/// `max_frame_bytes`. In that case an oversized response closes the connection, as would every retry of the
+/// same request.
 #[derive(Debug)]
 pub(super) struct BatchSize {
     /// `Relaxed`, because it is an estimate and guards nothing.
@@ -33,8 +36,8 @@ impl BatchSize {
         self.messages.load(Relaxed).min(bytes / self.longest.load(Relaxed)).max(1)
     }
 
-    /// Adapts the number to the body of a response: as many of its longest messages as fit into half of a frame, and at most twice as many as
-    /// before.
+    /// Adapts the number to the body of a response: as many of its longest messages as fit into half of a
+    /// frame, and at most twice as many as before.
     pub(super) fn adapt(&self, body: &Bytes) {
         let records = RecordSlices::new(body.clone()).map_while(Result::ok);
         if let Some(longest) = records.map(|record| record.len()).max() {
@@ -54,5 +57,6 @@ impl BatchSize {
     }
 }
 
-/// The size of the first request. By default, messages can be up to 4 MiB and frames up to 16 MiB, so three messages always fit.
+/// The size of the first request. By default, messages can be up to 4 MiB and frames up to 16 MiB, so three
+/// messages always fit.
 const FIRST: usize = 3;

@@ -1,6 +1,7 @@
 //! The buffer of messages that brokers have leased to a consumer, and that are not delivered yet.
 //!
-//! Source tasks fill it and receivers drain it, both under the lock of the [`Window`]. It sends no requests: when a method rejects or evicts messages, the caller passes them to `Poller::release`.
+//! Source tasks fill it and receivers drain it, both under the lock of the [`Window`]. It sends no requests:
+//! when a method rejects or evicts messages, the caller passes them to `Poller::release`.
 
 use std::{collections::VecDeque, mem};
 
@@ -62,7 +63,8 @@ impl Leased {
 }
 
 impl LeaseBuffer {
-    /// Stores the messages of a response. Returns them if the consumer is closed, or has been paused for long.
+    /// Stores the messages of a response. Returns them if the consumer is closed, or has been paused for
+    /// long.
     pub(super) fn push(&mut self, messages: Vec<Leased>) -> Vec<Leased> {
         if self.is_closed || self.pause == Some(Pause::Long) {
             return messages;
@@ -108,7 +110,8 @@ impl LeaseBuffer {
         surplus
     }
 
-    /// Hands out no messages from `now` until [`resume`](Self::resume). A pause that has begun earlier goes on.
+    /// Hands out no messages from `now` until [`resume`](Self::resume). A pause that has begun earlier goes
+    /// on.
     pub(super) fn pause(&mut self, now: Instant) {
         self.pause.get_or_insert(Pause::Short(now));
     }
@@ -118,7 +121,8 @@ impl LeaseBuffer {
         if let Some(Pause::Short(began)) = self.pause { Some(began) } else { None }
     }
 
-    /// Removes all messages if the pause that started at `began` is still in effect. The buffer then rejects messages until it is resumed.
+    /// Removes all messages if the pause that started at `began` is still in effect. The buffer then rejects
+    /// messages until it is resumed.
     pub(super) fn stop_keeping(&mut self, began: Instant) -> VecDeque<Leased> {
         if self.short_pause() != Some(began) {
             return VecDeque::new();
@@ -169,7 +173,8 @@ impl Buffered for LeaseBuffer {
 }
 
 impl Window<LeaseBuffer> {
-    /// Waits for the next message with enough invisible time left. Cancel safe: a message is either returned or stays in the buffer.
+    /// Waits for the next message with enough invisible time left. Cancel safe: a message is either returned
+    /// or stays in the buffer.
     pub(super) async fn next(&self) -> Result<Leased, ReceiveError> {
         let mut is_adapted = false;
         loop {

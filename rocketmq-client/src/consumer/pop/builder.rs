@@ -26,7 +26,8 @@ use crate::{
     protocol::consume::pop::StartPosition,
 };
 
-/// Configures a [`PopConsumer`](crate::PopConsumer). Returned by [`Client::pop_consumer`](crate::Client::pop_consumer).
+/// Configures a [`PopConsumer`](crate::PopConsumer). Returned by
+/// [`Client::pop_consumer`](crate::Client::pop_consumer).
 #[derive(Clone)]
 #[must_use]
 pub struct PopConsumerBuilder {
@@ -67,85 +68,110 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets where the group begins if it has not consumed the topic before. Default [`StartPosition::Latest`].
+    /// Sets where the group begins if it has not consumed the topic before. Default
+    /// [`StartPosition::Latest`].
     ///
-    /// If another queue of the topic has a committed offset, or a broker cannot be queried, a queue without an offset always starts at its first message.
+    /// If another queue of the topic has a committed offset, or a broker cannot be queried, a queue without
+    /// an offset always starts at its first message.
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self
     }
 
-    /// Delivers the messages of each queue in order. Default: unordered. Requires brokers of version 5.1.1 or later.
+    /// Delivers the messages of each queue in order. Default: unordered. Requires brokers of version 5.1.1 or
+    /// later.
     ///
-    /// A message is delivered only after its predecessor was acked or moved to the dead-letter queue, so a message that awaits a retry stalls its queue. Other queues are not affected.
+    /// A message is delivered only after its predecessor was acked or moved to the dead-letter queue, so a
+    /// message that awaits a retry stalls its queue. Other queues are not affected.
     ///
-    /// All consumers of a group must use this setting. Producers route related messages to the same queue with a [sharding key](crate::Message::with_sharding_key). If the topic stores a batch as one record, its messages are delivered together.
+    /// All consumers of a group must use this setting. Producers route related messages to the same queue
+    /// with a [sharding key](crate::Message::with_sharding_key). If the topic stores a batch as one record,
+    /// its messages are delivered together.
     ///
-    /// The consumer extends the [invisible time](Self::invisible_time) of waiting messages, so nearly all of it remains when they are delivered.
+    /// The consumer extends the [invisible time](Self::invisible_time) of waiting messages, so nearly all of
+    /// it remains when they are delivered.
     ///
-    /// Each queue is polled separately, for as many messages as the application consumes from it in a second, up to 32. If [`max_buffered`](Self::max_buffered) is set, a request is also limited to the queue's share of that limit. The next message is delivered without waiting for the broker to confirm the previous ack, so after a crash several messages may be redelivered, in order.
+    /// Each queue is polled separately, for as many messages as the application consumes from it in a second,
+    /// up to 32. If [`max_buffered`](Self::max_buffered) is set, a request is also limited to the queue's
+    /// share of that limit. The next message is delivered without waiting for the broker to confirm the
+    /// previous ack, so after a crash several messages may be redelivered, in order.
     pub const fn ordered(mut self) -> Self {
         self.order = DeliveryOrder::PerQueue;
         self
     }
 
-    /// Sets how long the broker hides a delivered message from other consumers. A message that is not acked within this time is redelivered. Default 60 s, from 5 s to 3 days.
+    /// Sets how long the broker hides a delivered message from other consumers. A message that is not acked
+    /// within this time is redelivered. Default 60 s, from 5 s to 3 days.
     ///
-    /// A buffered message is discarded and left for redelivery once its remaining time is below both 3 s and a tenth of this setting, because its ack could arrive too late. In an ordered consumer, at least about 85 % of the time remains at each delivery.
+    /// A buffered message is discarded and left for redelivery once its remaining time is below both 3 s and
+    /// a tenth of this setting, because its ack could arrive too late. In an ordered consumer, at least about
+    /// 85 % of the time remains at each delivery.
     pub const fn invisible_time(mut self, time: Duration) -> Self {
         self.invisible_time = time;
         self
     }
 
-    /// Waits for the topic if it does not exist yet, and logs a warning once a minute. By default, `receive` fails if the topic is missing.
+    /// Waits for the topic if it does not exist yet, and logs a warning once a minute. By default, `receive`
+    /// fails if the topic is missing.
     ///
-    /// The topic is looked up every 3 s. Once it exists, a new group starts at its first message, even with [`StartPosition::Latest`].
+    /// The topic is looked up every 3 s. Once it exists, a new group starts at its first message, even with
+    /// [`StartPosition::Latest`].
     pub const fn wait_for_topic(mut self) -> Self {
         self.common.wait_for_topic = true;
         self
     }
 
-    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
+    /// Sets the long-poll time: how long a broker holds a request while it has no messages. Default 15 s, at
+    /// most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.common.poll_time = time;
         self
     }
 
-    /// Sets the timeout for acks and the other operations on a [`Delivery`](crate::Delivery). Must not be zero. For a dead letter, it applies separately to each broker that is tried.
+    /// Sets the timeout for acks and the other operations on a [`Delivery`](crate::Delivery). Must not be
+    /// zero. For a dead letter, it applies separately to each broker that is tried.
     ///
-    /// By default, these operations wait for a slow broker, and time out only when it has sent nothing for 5 s.
+    /// By default, these operations wait for a slow broker, and time out only when it has sent nothing for
+    /// 5 s.
     pub const fn ack_timeout(mut self, timeout: Duration) -> Self {
         self.ack_limit = TimeLimit::Call(timeout);
         self
     }
 
-    /// Sets the last [attempt](ReceivedMessage::attempt): a message that fails on this attempt or a later one becomes a dead letter. Default 16, at least 1.
+    /// Sets the last [attempt](ReceivedMessage::attempt): a message that fails on this attempt or a later one
+    /// becomes a dead letter. Default 16, at least 1.
     ///
-    /// The consumer then copies the message to the dead-letter queue `%DLQ%<group>` and acks it. These count as failures:
+    /// The consumer then copies the message to the dead-letter queue `%DLQ%<group>` and acks it. These count
+    /// as failures:
     ///
     /// - a handler error, panic or timeout in [`PopConsumer::run`](crate::PopConsumer::run);
     /// - a call of [`Delivery::retry_after`](crate::Delivery::retry_after);
     /// - a message that [cannot be decoded](Self::on_unreadable);
-    /// - a delivery that is dropped without an ack. Its message is moved when this consumer receives it again.
+    /// - a delivery that is dropped without an ack. Its message is moved when this consumer receives it
+    ///   again.
     ///
-    /// Brokers also count deliveries that never reach the application, such as those in the buffer of a process that crashes. Such a
-    /// message is still handed out, so its attempt can exceed this number.
+    /// Brokers also count deliveries that never reach the application, such as those in the buffer of a
+    /// process that crashes. Such a message is still handed out, so its attempt can exceed this number.
     #[doc(alias("retry", "DLQ"))]
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.retry.max_attempts = Some(attempts);
         self
     }
 
-    /// Sets the delay before a message is redelivered after its first failed attempt in [`PopConsumer::run`](crate::PopConsumer::run), its second, and so on. The last delay applies to all later attempts. Accepts 1 to 1,024 delays of at most 3 days each.
+    /// Sets the delay before a message is redelivered after its first failed attempt in
+    /// [`PopConsumer::run`](crate::PopConsumer::run), its second, and so on. The last delay applies to all
+    /// later attempts. Accepts 1 to 1,024 delays of at most 3 days each.
     ///
-    /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
+    /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h.
+    /// Brokers can be some seconds late.
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.retry.set_delays(delays);
         self
     }
 
-    /// Sets how long a handler may take before [`PopConsumer::run`](crate::PopConsumer::run) cancels it and counts its message as failed. Must not be zero. Default [`Duration::MAX`], which disables the timeout.
+    /// Sets how long a handler may take before [`PopConsumer::run`](crate::PopConsumer::run) cancels it and
+    /// counts its message as failed. Must not be zero. Default [`Duration::MAX`], which disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.common.process_timeout = timeout;
         self
@@ -153,9 +179,14 @@ impl PopConsumerBuilder {
 
     /// Sets how many messages are prefetched. Default 32, growing with the load. At least 1.
     ///
-    /// While a broker has a backlog and the application keeps up, the default grows to the number of messages consumed in four round trips, up to 1,024 per broker. If the application then slows down, the messages beyond 32 are returned to their brokers within 5 s. An explicit limit never grows. It allows concurrent requests if it is at least 64.
+    /// While a broker has a backlog and the application keeps up, the default grows to the number of messages
+    /// consumed in four round trips, up to 1,024 per broker. If the application then slows down, the messages
+    /// beyond 32 are returned to their brokers within 5 s. An explicit limit never grows. It allows
+    /// concurrent requests if it is at least 64.
     ///
-    /// The invisible time runs while a message is buffered, so use a low limit if processing is slow. If the limit is below the number of brokers (or queues, in an ordered consumer), each previously idle broker or queue can exceed it by one message.
+    /// The invisible time runs while a message is buffered, so use a low limit if processing is slow. If the
+    /// limit is below the number of brokers (or queues, in an ordered consumer), each previously idle broker
+    /// or queue can exceed it by one message.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);
@@ -164,7 +195,9 @@ impl PopConsumerBuilder {
 
     /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
-    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded by responses to long polls that the broker was holding, and by responses that are much larger than the previous one.
+    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded
+    /// by responses to long polls that the broker was holding, and by responses that are much larger than the
+    /// previous one.
     ///
     /// Bodies and properties count at their stored size. A compressed body is decompressed only on delivery.
     ///
@@ -175,7 +208,9 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that exceeds it is [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by the maximum frame size.
+    /// Sets the maximum decompressed size of a compressed body. Default 32 MiB, at least 1. A message that
+    /// exceeds it is [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by the maximum
+    /// frame size.
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.common.decode.max_body_bytes = bytes;
         self
@@ -183,16 +218,19 @@ impl PopConsumerBuilder {
 
     /// Limits how many messages this consumer delivers per second. Default: no limit. At least 1.
     ///
-    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run
+    /// time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.common.max_rate = Some(per_second);
         self
     }
 
-    /// Sets a callback for each delivery of a message that cannot be decoded. Default: none. Such messages are always logged.
+    /// Sets a callback for each delivery of a message that cannot be decoded. Default: none. Such messages
+    /// are always logged.
     ///
-    /// The delivery counts as a failure. The message is redelivered after 1 s, and moved to the dead-letter queue after [`max_attempts`](Self::max_attempts).
+    /// The delivery counts as a failure. The message is redelivered after 1 s, and moved to the dead-letter
+    /// queue after [`max_attempts`](Self::max_attempts).
     ///
     /// The callback should not block. Panics are caught.
     ///
@@ -202,11 +240,14 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls with each message and the span in which it will be processed, like Java's `ConsumeMessageHook`. Default: none.
+    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls with each message and the
+    /// span in which it will be processed, like Java's `ConsumeMessageHook`. Default: none.
     ///
-    /// Use it, for example, to continue the producer's trace. For OpenTelemetry, the `opentelemetry` feature does that without a callback.
+    /// Use it, for example, to continue the producer's trace. For OpenTelemetry, the `opentelemetry` feature
+    /// does that without a callback.
     ///
-    /// The span is a `tracing` span, and is disabled if no subscriber is interested in it. The callback should not block. If it panics, the message counts as failed.
+    /// The span is a `tracing` span, and is disabled if no subscriber is interested in it. The callback
+    /// should not block. If it panics, the message counts as failed.
     ///
     /// # Examples
     ///
@@ -231,9 +272,13 @@ impl PopConsumerBuilder {
         self
     }
 
-    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls if a message's invisible time expires while its handler is running. That happens if the broker does not confirm an extension in time. Default: none.
+    /// Sets a callback that [`PopConsumer::run`](crate::PopConsumer::run) calls if a message's invisible time
+    /// expires while its handler is running. That happens if the broker does not confirm an extension in
+    /// time. Default: none.
     ///
-    /// The broker may then deliver the message to another consumer. Use the callback to stop the handler if processing a message twice concurrently would do harm. It is called at most once per delivery, and should not block. If it panics, the message counts as failed.
+    /// The broker may then deliver the message to another consumer. Use the callback to stop the handler if
+    /// processing a message twice concurrently would do harm. It is called at most once per delivery, and
+    /// should not block. If it panics, the message counts as failed.
     ///
     /// # Examples
     ///

@@ -1,6 +1,7 @@
 //! Which messages become dead letters.
 //!
-//! Brokers count every delivery, even one that never got past a consumer's buffer. A high count is therefore not enough: the message must also have failed in this consumer's application.
+//! Brokers count every delivery, even one that never got past a consumer's buffer. A high count is therefore
+//! not enough: the message must also have failed in this consumer's application.
 //!
 //! The consumer moves the message itself, because brokers make no dead letters for POP.
 
@@ -26,14 +27,15 @@ pub(super) struct DeadLetter {
     pub(super) reason: String,
 }
 
-/// Applies the retry policy of a consumer. It remembers the messages that have failed in their last attempt and could not be moved at
-/// that time.
+/// Applies the retry policy of a consumer. It remembers the messages that have failed in their last attempt
+/// and could not be moved at that time.
 #[derive(Debug)]
 pub(super) struct AttemptLimit {
     policy: RetryPolicy,
     max: u32,
     hasher: RandomState,
-    /// The hashes of the last [`MAX_REMEMBERED`] such messages. A message that is forgotten gets another attempt.
+    /// The hashes of the last [`MAX_REMEMBERED`] such messages. A message that is forgotten gets another
+    /// attempt.
     exhausted: Mutex<VecDeque<u64>>,
 }
 
@@ -78,7 +80,8 @@ impl AttemptLimit {
         self.exhausted.lock().contains(&hash)
     }
 
-    /// Identifies a message across deliveries. Offsets change with each delivery, and not every message has a unique key.
+    /// Identifies a message across deliveries. Offsets change with each delivery, and not every message has a
+    /// unique key.
     fn hash(&self, message: &ReceivedMessage) -> u64 {
         self.hasher.hash_one((message.property(UNIQ_KEY), message.born_at(), message.body()))
     }

@@ -1,6 +1,7 @@
 //! [`Delivery`], a message that a POP consumer has handed to the application, and its background ack.
 //!
-//! The requests are sent by the [`Settler`]. Dropping an unsettled delivery records a failure, and dropping a [`BackgroundAck`] counts its outcome and frees its capacity.
+//! The requests are sent by the [`Settler`]. Dropping an unsettled delivery records a failure, and dropping a
+//! [`BackgroundAck`] counts its outcome and frees its capacity.
 
 use std::{
     fmt,
@@ -39,9 +40,12 @@ use crate::{
 
 /// A message returned by [`PopConsumer::receive`](crate::PopConsumer::receive).
 ///
-/// Unless the message is [acked](Self::ack) before its invisible time expires, the broker redelivers it to any consumer of the group.
+/// Unless the message is [acked](Self::ack) before its invisible time expires, the broker redelivers it to
+/// any consumer of the group.
 ///
-/// Dropping a delivery counts as a failure (see [`PopConsumerBuilder::max_attempts`](crate::PopConsumerBuilder::max_attempts)). It sends no request, unless the message is from a batch stored as one record.
+/// Dropping a delivery counts as a failure (see
+/// [`PopConsumerBuilder::max_attempts`](crate::PopConsumerBuilder::max_attempts)). It sends no request,
+/// unless the message is from a batch stored as one record.
 #[must_use = "a message that is not acked is delivered again"]
 pub struct Delivery {
     message: ReceivedMessage,
@@ -49,7 +53,8 @@ pub struct Delivery {
     settler: Arc<Settler>,
     /// Set if the processing of the message is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
-    /// Set while the application has the message and has chosen no outcome. `Relaxed`, because only the drop reads it.
+    /// Set while the application has the message and has chosen no outcome. `Relaxed`, because only the drop
+    /// reads it.
     fails_on_drop: AtomicBool,
     /// Set if the application has received the message. The shutdown of the client then waits for it.
     lent: Option<HeldMessage>,
@@ -65,7 +70,8 @@ impl Delivery {
         self.fails_on_drop.store(false, Relaxed);
     }
 
-    /// Passes the message to the application, which has to settle it. Its processing is recorded in a trace topic from now on.
+    /// Passes the message to the application, which has to settle it. Its processing is recorded in a trace
+    /// topic from now on.
     pub(super) fn lend(&mut self, held: &Arc<HeldMessages>, trace: Option<&Arc<MessageTrace>>) {
         self.fails_on_drop = AtomicBool::new(true);
         self.lent = Some(HeldMessage::new(held));
@@ -90,31 +96,47 @@ impl Delivery {
 
     /// Acknowledges the message, so that it is not redelivered.
     ///
-    /// Messages that were sent as a batch may be stored as one record. That record is acked together with its last message, so the earlier acks return immediately. Brokers cannot redeliver such a record, so the consumer sends a copy of each message that is retried, released or dropped. If the process is killed, the messages that it holds from such a record are not redelivered. An ordered consumer is not affected: it receives the whole record again.
+    /// Messages that were sent as a batch may be stored as one record. That record is acked together with its
+    /// last message, so the earlier acks return immediately. Brokers cannot redeliver such a record, so the
+    /// consumer sends a copy of each message that is retried, released or dropped. If the process is killed,
+    /// the messages that it holds from such a record are not redelivered. An ordered consumer is not
+    /// affected: it receives the whole record again.
     ///
-    /// With brokers of version 5.1.3 or later, concurrent acks are batched. An ack waits for the response to the previous ack request, but for at most 20 ms, or until 64 acks are waiting. A failed request is retried within the consumer's `ack_timeout`.
+    /// With brokers of version 5.1.3 or later, concurrent acks are batched. An ack waits for the response to
+    /// the previous ack request, but for at most 20 ms, or until 64 acks are waiting. A failed request is
+    /// retried within the consumer's `ack_timeout`.
     ///
-    /// Success does not guarantee that the message will not be redelivered. A broker also accepts an ack after the invisible time, when it may already have redelivered the message. In a batch, it skips acks with an invalid queue or offset, and still reports success.
+    /// Success does not guarantee that the message will not be redelivered. A broker also accepts an ack
+    /// after the invisible time, when it may already have redelivered the message. In a batch, it skips acks
+    /// with an invalid queue or offset, and still reports success.
     ///
     /// # Errors
     ///
-    /// Fails if the broker does not confirm the ack. [`SettleError::certainty`] tells whether the ack may have been accepted anyway.
+    /// Fails if the broker does not confirm the ack. [`SettleError::certainty`] tells whether the ack may
+    /// have been accepted anyway.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped while the ack is still queued, the ack is not sent. After that point, the broker may have accepted it. Calling `ack` again is safe.
+    /// If the future is dropped while the ack is still queued, the ack is not sent. After that point, the
+    /// broker may have accepted it. Calling `ack` again is safe.
     pub async fn ack(&self) -> Result<(), SettleError> {
         self.settler.deliveries.outcomes.add_success();
         self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
     }
 
-    /// Acks the message without waiting for the broker, so that a loop does not take a round trip for each message.
+    /// Acks the message without waiting for the broker, so that a loop does not take a round trip for each
+    /// message.
     ///
-    /// The ack is sent and retried as by [`ack`](Self::ack). Retries continue beyond the timeout while the message is invisible and the consumer is open. If the ack finally fails, a warning with the message id is logged, and the message may be redelivered.
+    /// The ack is sent and retried as by [`ack`](Self::ack). Retries continue beyond the timeout while the
+    /// message is invisible and the consumer is open. If the ack finally fails, a warning with the message id
+    /// is logged, and the message may be redelivered.
     ///
-    /// [`PopConsumer::shutdown`](crate::PopConsumer::shutdown) waits for background acks, and counts any that were [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them too.
+    /// [`PopConsumer::shutdown`](crate::PopConsumer::shutdown) waits for background acks, and counts any that
+    /// were [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks).
+    /// [`Client::shutdown`](crate::Client::shutdown) waits for them too.
     ///
-    /// The consumer stops delivering while 4,096 background acks are unconfirmed, or their message bodies total 16 MiB.
+    /// The consumer stops delivering while 4,096 background acks are unconfirmed, or their message bodies
+    /// total 16 MiB.
     #[doc(alias("ack_async", "no_wait", "fire-and-forget"))]
     pub fn ack_in_background(self) {
         self.settler.deliveries.counters.begin_background_ack();
@@ -144,7 +166,8 @@ impl Delivery {
 
     /// Returns the message to the broker for redelivery after `delay`, which is capped at 3 days.
     ///
-    /// This counts as a failure: on the [last attempt](crate::PopConsumerBuilder::max_attempts), the message is moved to the dead-letter queue instead.
+    /// This counts as a failure: on the [last attempt](crate::PopConsumerBuilder::max_attempts), the message
+    /// is moved to the dead-letter queue instead.
     ///
     /// # Errors
     ///
@@ -158,19 +181,25 @@ impl Delivery {
         self.fail(FailureAction::RetryAfter(delay), "the application has asked for another attempt").await
     }
 
-    /// Copies the message to the dead-letter queue `%DLQ%<group>` and acks it, regardless of its attempt. `reason` is logged, but not stored with the copy.
+    /// Copies the message to the dead-letter queue `%DLQ%<group>` and acks it, regardless of its attempt.
+    /// `reason` is logged, but not stored with the copy.
     ///
-    /// If the invisible time has already expired, the message is redelivered anyway. If this was also its last attempt, it is moved only at that redelivery.
+    /// If the invisible time has already expired, the message is redelivered anyway. If this was also its
+    /// last attempt, it is moved only at that redelivery.
     ///
-    /// In an ordered consumer, a message from a batch stored as one record is moved once all the record's messages have an outcome, unless one of them was retried or released.
+    /// In an ordered consumer, a message from a batch stored as one record is moved once all the record's
+    /// messages have an outcome, unless one of them was retried or released.
     ///
     /// # Errors
     ///
-    /// Fails if no broker confirms the copy within the `ack_timeout`, or if the ack fails. The message may then be redelivered after its invisible time. [`SettleError::certainty`] tells whether the copy may have been stored.
+    /// Fails if no broker confirms the copy within the `ack_timeout`, or if the ack fails. The message may
+    /// then be redelivered after its invisible time. [`SettleError::certainty`] tells whether the copy may
+    /// have been stored.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the message may be a dead letter, be delivered again, or both. It is not lost.
+    /// If the future is dropped, the message may be a dead letter, be delivered again, or both. It is not
+    /// lost.
     pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
         let reason = Excerpt::message(reason).to_string();
         self.fail(FailureAction::DeadLetter, &reason).await
@@ -178,7 +207,8 @@ impl Delivery {
 
     /// Returns an unprocessed message to the broker, for immediate redelivery to any consumer of the group.
     ///
-    /// This does not count as a failure, and never creates a dead letter. With a broker of version 5.5, the redelivery has the same [`attempt`](ReceivedMessage::attempt) number, unless the consumer is ordered.
+    /// This does not count as a failure, and never creates a dead letter. With a broker of version 5.5, the
+    /// redelivery has the same [`attempt`](ReceivedMessage::attempt) number, unless the consumer is ordered.
     ///
     /// # Errors
     ///
@@ -232,7 +262,8 @@ impl Delivery {
     ///
     /// # Cancel safety
     ///
-    /// Not cancel safe. The broker may already have replaced the message's receipt handle, in which case the message can no longer be acked and is redelivered.
+    /// Not cancel safe. The broker may already have replaced the message's receipt handle, in which case the
+    /// message can no longer be acked and is redelivered.
     pub async fn extend(&mut self, duration: Duration) -> Result<(), SettleError> {
         self.keep(duration).await
     }
@@ -256,7 +287,8 @@ struct BackgroundAck {
 }
 
 impl BackgroundAck {
-    /// Completes the ack. `queued` is its result, if it went through the ack queue of its broker. Only a failure needs a task.
+    /// Completes the ack. `queued` is its result, if it went through the ack queue of its broker. Only a
+    /// failure needs a task.
     fn continue_after(self, queued: Option<AckResult>) {
         if matches!(queued, Some(AckResult::Ended(Ok(())))) {
             let record = &self.delivery.lease.record;
@@ -300,7 +332,8 @@ impl Drop for BackgroundAck {
             // `end` was never called, so the ack was dropped with its task.
             self.delivery.settler.deliveries.lost_acks.write(&self.delivery.settler.group);
         }
-        // The outcome is counted first, because a task that waits for the acks reads the counters as soon as it wakes.
+        // The outcome is counted first, because a task that waits for the acks reads the counters as soon as
+        // it wakes.
         drop(self.handler.take());
         self.delivery.settler.state.background_acks.end(self.delivery.body().len());
     }

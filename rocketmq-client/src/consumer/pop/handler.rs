@@ -1,4 +1,5 @@
-//! The POP [`Supervisor`]. The worker tasks of `run` call it to extend a message's invisible time while its handler runs, and then to ack, retry or dead-letter the message.
+//! The POP [`Supervisor`]. The worker tasks of `run` call it to extend a message's invisible time while its
+//! handler runs, and then to ack, retry or dead-letter the message.
 
 use std::{pin::pin, time::Duration};
 
@@ -72,7 +73,9 @@ impl Supervisor for Handlers {
         !self.stop.is_cancelled()
     }
 
-    /// Extends the invisible time whenever half of the remaining time has passed. This is early enough for a message that has waited in the buffer, and leaves time to retry a failed extension. An extension in flight must complete before the ack, because it replaces the receipt handle.
+    /// Extends the invisible time whenever half of the remaining time has passed. This is early enough for a
+    /// message that has waited in the buffer, and leaves time to retry a failed extension. An extension in
+    /// flight must complete before the ack, because it replaces the receipt handle.
     async fn supervise<T: Send>(
         &self,
         deliveries: &[Delivery],

@@ -1,6 +1,8 @@
 //! Leases: the receipt handle, invisible time and outcome of each record in a POP response.
 //!
-//! The poller creates one [`ResponseLease`] per response. Deliveries *settle* their messages by recording an [`Outcome`] here, `settle.rs` sends that outcome to the broker, and an ordered queue's task waits here for it. This module only holds the shared state.
+//! The poller creates one [`ResponseLease`] per response. Deliveries *settle* their messages by recording an
+//! [`Outcome`] here, `settle.rs` sends that outcome to the broker, and an ordered queue's task waits here for
+//! it. This module only holds the shared state.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -24,7 +26,8 @@ use crate::{
 pub(super) struct Lease {
     pub(super) record: LeasedRecord,
     pub(super) queue_offset: i64,
-    /// Set if the broker cannot deliver the record again, so that the message needs a copy unless it is acked.
+    /// Set if the broker cannot deliver the record again, so that the message needs a copy unless it is
+    /// acked.
     pub(super) in_batch: Option<Arc<BatchMessage<Outcome>>>,
 }
 
@@ -38,8 +41,8 @@ pub(super) struct ResponseLease {
     /// The final part of the invisible time, which is reserved for a request to reach the broker.
     margin: Duration,
     records: Mutex<Vec<LeaseState>>,
-    /// Held while the invisible time of a record with several messages is changed, because that replaces their handle. Also held
-    /// while waiting records are renewed.
+    /// Held while the invisible time of a record with several messages is changed, because that replaces
+    /// their handle. Also held while waiting records are renewed.
     extension: tokio::sync::Mutex<()>,
     /// Notified when an ordered record is settled, or its invisible time changes.
     changed: Notify,
@@ -47,7 +50,8 @@ pub(super) struct ResponseLease {
 
 /// A record that its broker keeps from other consumers. Cheap to clone.
 ///
-/// A record contains one message, or several that were sent as a batch. Brokers track only the record, so its messages share one invisible time, and their outcome is sent once the last of them is settled.
+/// A record contains one message, or several that were sent as a batch. Brokers track only the record, so its
+/// messages share one invisible time, and their outcome is sent once the last of them is settled.
 #[derive(Clone, Debug)]
 pub(super) struct LeasedRecord {
     response: Arc<ResponseLease>,
@@ -83,7 +87,8 @@ pub(super) enum Outcome {
     Release,
     /// The message has failed, and is delivered again after this time.
     Retry(Duration),
-    /// The messages to copy to the dead letters. There are several only for a batch record that is delivered in order.
+    /// The messages to copy to the dead letters. There are several only for a batch record that is delivered
+    /// in order.
     DeadLetter(Vec<Arc<DeadLetter>>),
 }
 
@@ -101,7 +106,9 @@ impl Outcome {
         Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
     }
 
-    /// Combines the outcomes of two messages of one record. `Retry` takes precedence over `Release`, then `DeadLetter`, then `Ack`, so a record is not dead-lettered while any of its messages needs a redelivery.
+    /// Combines the outcomes of two messages of one record. `Retry` takes precedence over `Release`, then
+    /// `DeadLetter`, then `Ack`, so a record is not dead-lettered while any of its messages needs a
+    /// redelivery.
     fn and(&self, other: Self) -> Self {
         match (self, other) {
             (Self::Retry(one), Self::Retry(other)) => Self::Retry(other.max(*one)),
@@ -182,7 +189,8 @@ impl LeasedRecord {
             return Some(self.response.extension.lock().await);
         }
         if self.is_ordered() {
-            // Wait for a renewal that started while the record was buffered. No new renewal can start, so the lock need not be kept.
+            // Wait for a renewal that started while the record was buffered. No new renewal can start, so the
+            // lock need not be kept.
             drop(self.lock_renewal().await);
         }
         None
@@ -203,8 +211,8 @@ impl LeasedRecord {
         self.valid_until().is_none_or(|until| now < until)
     }
 
-    /// Whether a buffered record may be handed out or returned at `now`. An ack or a change that reaches the broker after the invisible time
-    /// causes a duplicate.
+    /// Whether a buffered record may be handed out or returned at `now`. An ack or a change that reaches the
+    /// broker after the invisible time causes a duplicate.
     pub(super) fn has_time_left(&self, now: Instant) -> bool {
         self.is_valid(now + self.response.margin)
     }
@@ -271,7 +279,8 @@ impl LeasedRecord {
         self.until(|_| None::<()>).await;
     }
 
-    /// Waits for an ordered record's outcome. Returns true if it was acked or dead-lettered, so that the next record may be delivered.
+    /// Waits for an ordered record's outcome. Returns true if it was acked or dead-lettered, so that the next
+    /// record may be delivered.
     pub(super) async fn is_passed(&self) -> bool {
         let outcome = |state: &mut LeaseState| match state.outcome {
             _ if state.is_acked => Some(true),
@@ -321,8 +330,8 @@ impl Lease {
         self.in_batch.is_none() && !self.record.state(|state| state.is_batch)
     }
 
-    /// Sets the outcome of the message. Returns whether all messages of its record are settled now. A message that needs a copy is
-    /// settled in the background, once a broker has the copy.
+    /// Sets the outcome of the message. Returns whether all messages of its record are settled now. A message
+    /// that needs a copy is settled in the background, once a broker has the copy.
     pub(super) fn settle(&self, outcome: Outcome) -> bool {
         if let Some(message) = &self.in_batch {
             if !matches!(outcome, Outcome::Ack) {

@@ -67,7 +67,8 @@ fn add_source(observation: &mut Observation, topic: &Arc<str>, source: &Source, 
     }
     let lag = (waiting + rest) as u64;
     if lag > 0 || first_unfinished.is_some() {
-        // Waiting for the broker between responses also counts as a cost of ordering, which allows only one request at a time.
+        // Waiting for the broker between responses also counts as a cost of ordering, which allows only one
+        // request at a time.
         let wait = (lag > 0).then_some((Bottleneck::QueueOrder, first_unfinished));
         observation.queues.push(QueueObservation { name, lag, first_unfinished, overtaken: 0, wait });
     }

@@ -1,4 +1,5 @@
-//! A POP consumer's main task, started by the first receive. It watches the route, and keeps one task running per [`Source`]: a broker, or a queue if messages are ordered.
+//! A POP consumer's main task, started by the first receive. It watches the route, and keeps one task running
+//! per [`Source`]: a broker, or a queue if messages are ordered.
 
 use std::{collections::HashSet, slice, sync::Arc};
 
@@ -22,7 +23,8 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Receives from all the topic's brokers until `stop` is cancelled. Also drives the future `beside` until the consumer closes.
+/// Receives from all the topic's brokers until `stop` is cancelled. Also drives the future `beside` until the
+/// consumer closes.
 pub(super) async fn receive_from_all(
     poller: Poller,
     starts: Arc<BrokerStarts>,

@@ -1,10 +1,15 @@
 //! Feeds an ordered queue's messages to the receivers, one response at a time.
 //!
-//! The queue's task (`source_task.rs`) owns an [`OrderedQueue`]. It *offers* the next message or batch by putting it into the shared buffer, and waits for the outcome before offering more.
+//! The queue's task (`source_task.rs`) owns an [`OrderedQueue`]. It *offers* the next message or batch by
+//! putting it into the shared buffer, and waits for the outcome before offering more.
 //!
-//! A broker delivers nothing more from the queue until every message of its last response is acked or visible again, and then continues at the first unacked message. The messages of one response therefore need not wait for each other's ack confirmations: after a lost ack or a crash, they are redelivered in order.
+//! A broker delivers nothing more from the queue until every message of its last response is acked or visible
+//! again, and then continues at the first unacked message. The messages of one response therefore need not
+//! wait for each other's ack confirmations: after a lost ack or a crash, they are redelivered in order.
 //!
-//! The broker counts an attempt for each message that appears in two consecutive responses. The exception is a request with the last response's *attempt id*: it is served immediately, replaces that response, and counts no attempt (`ConsumerOrderInfoManager`).
+//! The broker counts an attempt for each message that appears in two consecutive responses. The exception is
+//! a request with the last response's *attempt id*: it is served immediately, replaces that response, and
+//! counts no attempt (`ConsumerOrderInfoManager`).
 
 use std::{collections::VecDeque, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -44,7 +49,8 @@ pub(super) struct OrderedQueue<'a> {
     pace: usize,
     /// The attempt id of the last response with messages.
     last_id: String,
-    /// The attempt id of the next request. It is kept after a failure, so that the messages of a lost response are redelivered immediately.
+    /// The attempt id of the next request. It is kept after a failure, so that the messages of a lost
+    /// response are redelivered immediately.
     next_id: String,
 }
 
@@ -81,7 +87,8 @@ impl<'a> OrderedQueue<'a> {
         }
     }
 
-    /// The number of messages that may be requested regardless of the reserved capacity. They wait outside the buffer, limited only by the queue's share of the byte limit.
+    /// The number of messages that may be requested regardless of the reserved capacity. They wait outside
+    /// the buffer, limited only by the queue's share of the byte limit.
     pub(super) fn prefetch(&self) -> usize {
         match self.poller.settings.common.prefetch {
             Prefetch::Fixed => 0,
@@ -89,7 +96,8 @@ impl<'a> OrderedQueue<'a> {
         }
     }
 
-    /// The pace, rounded down to whole batches to avoid a short batch. It is at least one batch: a handler takes about as long for a short batch, so a lower pace would never recover.
+    /// The pace, rounded down to whole batches to avoid a short batch. It is at least one batch: a handler
+    /// takes about as long for a short batch, so a lower pace would never recover.
     fn paced_messages(&self) -> usize {
         let batch = self.receiver_messages();
         (self.pace - self.pace % batch).max(batch)
@@ -99,7 +107,8 @@ impl<'a> OrderedQueue<'a> {
         self.poller.settings.ordered_messages.load(Relaxed).clamp(1, MAX_BATCH)
     }
 
-    /// Whether the broker has counted an attempt for messages that cannot be offered yet. That happens if they were behind a failed message at another consumer.
+    /// Whether the broker has counted an attempt for messages that cannot be offered yet. That happens if
+    /// they were behind a failed message at another consumer.
     pub(super) fn spends_attempts(&self, popped: &Popped) -> bool {
         popped
             .messages
@@ -108,7 +117,8 @@ impl<'a> OrderedQueue<'a> {
             .any(|leased| leased.message.header.attempt() > 1)
     }
 
-    /// Replaces the response to `poll` by one with only its first messages. The broker then forgets the attempts of the others.
+    /// Replaces the response to `poll` by one with only its first messages. The broker then forgets the
+    /// attempts of the others.
     pub(super) async fn shorten(
         &self,
         popped: Popped,
@@ -167,7 +177,8 @@ impl<'a> OrderedQueue<'a> {
 
     /// Hands out the rest of the response, and waits until the next request may be made.
     ///
-    /// While a failed message awaits its retry at the broker, this returns every [`RECHECK`], because an offset reset takes effect only on a request.
+    /// While a failed message awaits its retry at the broker, this returns every [`RECHECK`], because an
+    /// offset reset takes effect only on a request.
     pub(super) async fn until_next_request(&mut self) {
         self.offer_in_turn().await;
         let is_with_broker = |record: &LeasedRecord| {
@@ -212,7 +223,8 @@ impl<'a> OrderedQueue<'a> {
         }
     }
 
-    /// Offers the next records if none are on offer, and waits until the offered records are acked or dead-lettered.
+    /// Offers the next records if none are on offer, and waits until the offered records are acked or
+    /// dead-lettered.
     async fn pass_next(&mut self) -> Result<(), Stop> {
         if self.offered.is_empty() {
             if !self.is_next_fresh() {
@@ -293,7 +305,8 @@ impl Drop for OrderedQueue<'_> {
 /// A response is sized to be processed in this time, well within the shortest invisible time.
 const PREFETCH_TIME: Duration = Duration::from_secs(1);
 const _: () = assert!(5 * PREFETCH_TIME.as_millis() <= MIN_INVISIBLE_TIME.as_millis());
-/// How often the queue is polled while it waits for a retry, or after its messages were returned for other consumers.
+/// How often the queue is polled while it waits for a retry, or after its messages were returned for other
+/// consumers.
 const RECHECK: Duration = Duration::from_secs(3);
 /// After this many empty responses, `shorten` gives up and uses the original response.
 const SHORTEN_ATTEMPTS: usize = 3;

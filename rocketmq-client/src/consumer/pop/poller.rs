@@ -1,6 +1,8 @@
 //! Sends one POP request, and passes its messages to the application or back to the broker.
 //!
-//! Source tasks call [`Poller::poll`] with a [`Credit`], which is buffer capacity reserved for the response. Receivers call [`Poller::hand_out`]. Messages are returned to the broker by background tasks, which a shutdown awaits through `Poller::running`.
+//! Source tasks call [`Poller::poll`] with a [`Credit`], which is buffer capacity reserved for the response.
+//! Receivers call [`Poller::hand_out`]. Messages are returned to the broker by background tasks, which a
+//! shutdown awaits through `Poller::running`.
 
 use std::{
     borrow::Cow,
@@ -64,7 +66,8 @@ pub(super) struct Poller {
 #[derive(Debug)]
 pub(super) struct PollSettings {
     pub(super) common: ConsumerSettings,
-    /// How many messages of an ordered queue are handed out at once: as many as the last receiver has asked for. `Relaxed`, because it guards no memory.
+    /// How many messages of an ordered queue are handed out at once: as many as the last receiver has asked
+    /// for. `Relaxed`, because it guards no memory.
     pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
@@ -155,7 +158,8 @@ impl Poller {
             let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
             self.adapt_acks(poll, ServerVersion(response.version()));
             batch_size.adapt(&response.body_bytes());
-            // The invisible time starts just before the broker responds. That is no later than the longest time for which it holds a request, even if the response arrives later.
+            // The invisible time starts just before the broker responds. That is no later than the longest
+            // time for which it holds a request, even if the response arrives later.
             let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
             let delivered = clock.elapsed() - held.saturating_sub(poll_time + HOLD_INTERVAL);
             let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
@@ -167,7 +171,8 @@ impl Poller {
         })
     }
 
-    /// Disables ack batching where it is unsafe. Version 5.1.3 confirms a batch ack for ordered messages but ignores it, and a server of unknown version might be 5.1.3.
+    /// Disables ack batching where it is unsafe. Version 5.1.3 confirms a batch ack for ordered messages but
+    /// ignores it, and a server of unknown version might be 5.1.3.
     fn adapt_acks(&self, Poll { source, peer, .. }: Poll<'_>, version: ServerVersion) {
         if source.is_ordered() && (version.release().is_none() || version.lacks(Feature::ORDERED_BATCH_ACK)) {
             self.settler
@@ -245,7 +250,8 @@ impl Poller {
         messages
     }
 
-    /// Turns a buffered message into a delivery. If the message is unreadable or has no attempts left, this retries or dead-letters it and returns `None`.
+    /// Turns a buffered message into a delivery. If the message is unreadable or has no attempts left, this
+    /// retries or dead-letters it and returns `None`.
     pub(super) fn hand_out(&self, Leased { message, lease, .. }: Leased) -> Option<Delivery> {
         let settler = &self.settler;
         let outcome = match message.unpack() {
@@ -284,7 +290,8 @@ impl Poller {
             .for_each(|leased| self.release_buffered(&leased.lease));
     }
 
-    /// Returns and counts a message that the application has not seen, unless its invisible time is about to expire.
+    /// Returns and counts a message that the application has not seen, unless its invisible time is about to
+    /// expire.
     pub(super) fn release_buffered(&self, lease: &Lease) {
         if lease.record.has_time_left(Instant::now()) {
             lease.record.begin_return(&self.settler.deliveries.counters);
@@ -311,7 +318,8 @@ impl Poller {
         }));
     }
 
-    /// Spawns a task that waits for the late response to an abandoned request, and returns its messages to the broker.
+    /// Spawns a task that waits for the late response to an abandoned request, and returns its messages to
+    /// the broker.
     fn release_late(&self, late: LateAnswer, source: &Source, peer: &Peer) {
         let poller = self.clone();
         let source = source.clone();
@@ -326,7 +334,8 @@ impl Poller {
                     messages = messages.len(),
                     "late messages are returned"
                 );
-                // These messages are not counted: they may be the ones that were already returned from the buffer.
+                // These messages are not counted: they may be the ones that were already returned from the
+                // buffer.
                 messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }
         });
@@ -337,5 +346,6 @@ fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError 
     OperationError::Unreadable { content: "response", reason: Arc::new(error) }
 }
 
-/// The redelivery delay for an unreadable message. It is short: another consumer may be able to read the message, but waiting does not help.
+/// The redelivery delay for an unreadable message. It is short: another consumer may be able to read the
+/// message, but waiting does not help.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

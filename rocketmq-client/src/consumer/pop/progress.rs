@@ -1,4 +1,5 @@
-//! The progress of each source (a broker or an ordered queue). Source tasks write it, and the load sampler reads it.
+//! The progress of each source (a broker or an ordered queue). Source tasks write it, and the load sampler
+//! reads it.
 
 use std::sync::{Arc, Weak};
 

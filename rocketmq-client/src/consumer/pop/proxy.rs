@@ -14,7 +14,9 @@ use crate::{
 
 /// The error of a failed POP request to `peer`.
 ///
-/// The proxy parses the request as a pull, and responds with the message of the resulting exception. Before Java 15 that message is empty. In that case a route request identifies the proxy, because brokers do not serve routes.
+/// The proxy parses the request as a pull, and responds with the message of the resulting exception. Before
+/// Java 15 that message is empty. In that case a route request identifies the proxy, because brokers do not
+/// serve routes.
 pub(super) fn pop_error<'a>(
     settler: &'a Settler,
     source: &'a SourceMonitor,

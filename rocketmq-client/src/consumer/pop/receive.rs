@@ -1,4 +1,5 @@
-//! The POP [`DeliverySource`], through which `receive` and `run` take messages from the buffer. Receiving also starts the main task, and restarts it if its runtime has shut down.
+//! The POP [`DeliverySource`], through which `receive` and `run` take messages from the buffer. Receiving
+//! also starts the main task, and restarts it if its runtime has shut down.
 
 use std::{
     num::NonZeroU32,
@@ -163,7 +164,8 @@ impl DeliverySource for PopShared {
         self.poller.window.max_rate()
     }
 
-    /// The invisible time runs while messages are buffered, so the buffer keeps only as many as the rate limit allows in a quarter of that time.
+    /// The invisible time runs while messages are buffered, so the buffer keeps only as many as the rate
+    /// limit allows in a quarter of that time.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
         let Poller { window, settings, .. } = &self.poller;
         let seconds = settings.invisible_time.as_secs_f64() / 4.0;

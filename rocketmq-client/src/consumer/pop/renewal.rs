@@ -1,6 +1,8 @@
 //! Keeps an ordered queue's messages invisible while they wait in the consumer. Called by `ordered.rs`.
 //!
-//! The messages of a response share one invisible time. Without renewals, a message delivered near the end of that time would be redelivered during processing and be overtaken, and an expired message would lose an attempt.
+//! The messages of a response share one invisible time. Without renewals, a message delivered near the end of
+//! that time would be redelivered during processing and be overtaken, and an expired message would lose an
+//! attempt.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -29,9 +31,11 @@ impl<'a> Renewal<'a> {
         record.is_valid(Instant::now() + self.poller.settings.invisible_time / 10 * 9)
     }
 
-    /// Renews the `next` records unless they are fresh, and the waiting records once half of their time has passed. Returns false if any `next` record could not be renewed.
+    /// Renews the `next` records unless they are fresh, and the waiting records once half of their time has
+    /// passed. Returns false if any `next` record could not be renewed.
     ///
-    /// `next` is called under the renewal lock. If a receiver takes one of its records afterwards, the receiver's change of the invisible time waits for the renewal.
+    /// `next` is called under the renewal lock. If a receiver takes one of its records afterwards, the
+    /// receiver's change of the invisible time waits for the renewal.
     pub(super) fn renew(self, next: impl FnOnce() -> Vec<LeasedRecord> + Send + 'a) -> BoxFuture<'a, bool> {
         boxed(async move {
             let _renewal = self.any.lock_renewal().await;
@@ -55,7 +59,8 @@ impl<'a> Renewal<'a> {
         let warn =
             |reason: &str| settler.log.warn("the invisible time of a message was not extended", None, reason);
         if !record.has_time_left(Instant::now()) {
-            // Another consumer may hold the message by the time the request arrives, and the broker would confirm the extension anyway.
+            // Another consumer may hold the message by the time the request arrives, and the broker would
+            // confirm the extension anyway.
             warn("it has ended before the message was handed out");
             return false;
         }

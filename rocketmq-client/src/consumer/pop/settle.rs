@@ -1,6 +1,8 @@
-//! Sends the requests that *settle* a POP message (ack, release, retry or dead letter), or extend its invisible time. Each request has its own deadline.
+//! Sends the requests that *settle* a POP message (ack, release, retry or dead letter), or extend its
+//! invisible time. Each request has its own deadline.
 //!
-//! Deliveries, and the poller's background tasks, await these methods directly. Only the copy of a message from a batch record is spawned here, when its [`BatchMessage`] is returned or dropped.
+//! Deliveries, and the poller's background tasks, await these methods directly. Only the copy of a message
+//! from a batch record is spawned here, when its [`BatchMessage`] is returned or dropped.
 
 use std::{
     sync::{
@@ -78,7 +80,8 @@ pub(super) struct SettlerState {
     pub(super) background_acks: BackgroundAcks,
     /// How many deliveries have ended, up to [`MAX_COUNTED`]. `Relaxed`, because it guards no memory.
     pub(super) finished: AtomicUsize,
-    /// Whether a broker may hold a request that a shutdown has not waited for. `Relaxed`, because it guards no memory.
+    /// Whether a broker may hold a request that a shutdown has not waited for. `Relaxed`, because it guards
+    /// no memory.
     pub(super) has_abandoned_polls: AtomicBool,
     pub(super) batch_warning: Once,
     pub(super) right_warning: Once,
@@ -104,7 +107,9 @@ impl Settler {
         if lease.settle(outcome) { self.finish(&lease.record).await } else { Ok(()) }
     }
 
-    /// For a message of a batch record, which the broker cannot redeliver, makes the lease send a copy unless the message is acked. `running` tracks that copy. An ordered record needs no copy, because it is redelivered from its queue.
+    /// For a message of a batch record, which the broker cannot redeliver, makes the lease send a copy unless
+    /// the message is acked. `running` tracks that copy. An ordered record needs no copy, because it is
+    /// redelivered from its queue.
     pub(super) fn keep_if_in_batch(
         self: &Arc<Self>,
         lease: Lease,
@@ -130,7 +135,8 @@ impl Settler {
         Lease { in_batch: Some(Arc::new(BatchMessage::new(message.clone(), send_copy))), ..lease }
     }
 
-    /// Copies a message of a batch record with retries, and then marks it as acked. Without an `outcome`, the copy is delivered when the invisible time expires, like any dropped message.
+    /// Copies a message of a batch record with retries, and then marks it as acked. Without an `outcome`, the
+    /// copy is delivered when the invisible time expires, like any dropped message.
     async fn settle_with_copy(
         self: Arc<Self>,
         lease: Lease,
@@ -211,7 +217,8 @@ impl Settler {
         if self.state.has_abandoned_polls.load(Relaxed) { RELEASE_AFTER_EXIT } else { RELEASE_AFTER }
     }
 
-    /// Copies a record's failed messages to the dead-letter queue, and then acks the record. Brokers do this themselves only for pulled messages. A lost response results in a duplicate dead letter.
+    /// Copies a record's failed messages to the dead-letter queue, and then acks the record. Brokers do this
+    /// themselves only for pulled messages. A lost response results in a duplicate dead letter.
     fn dead_letter<'a>(
         &'a self,
         record: &'a LeasedRecord,
@@ -225,7 +232,8 @@ impl Settler {
             if letters.iter().all(|letter| attempts.is_last(&letter.message))
                 && !record.is_valid(Instant::now())
             {
-                // The broker redelivers the expired record anyway, so copying it now would create a duplicate.
+                // The broker redelivers the expired record anyway, so copying it now would create a
+                // duplicate.
                 return Ok(());
             }
             self.copy_dead_letters(letters).await?;
@@ -292,7 +300,8 @@ impl Settler {
         self.complete_ack(record, handle, self.limit.begin(), None).await
     }
 
-    /// Sends an ack, with retries, which are safe because acks are idempotent. `queued` is the result of the first attempt, if that has already gone through the ack queue.
+    /// Sends an ack, with retries, which are safe because acks are idempotent. `queued` is the result of the
+    /// first attempt, if that has already gone through the ack queue.
     pub(super) async fn complete_ack(
         &self,
         record: &LeasedRecord,
@@ -318,7 +327,8 @@ impl Settler {
         Ok(())
     }
 
-    /// Retries a background ack whose `result` is an error, as long as its message is invisible and the consumer is open.
+    /// Retries a background ack whose `result` is an error, as long as its message is invisible and the
+    /// consumer is open.
     pub(super) async fn repeat_ack(
         &self,
         record: &LeasedRecord,
@@ -344,7 +354,8 @@ impl Settler {
         result
     }
 
-    /// Changes the invisible time, capped at [`MAX_INVISIBLE_TIME`]. Retrying the request can cause an extra delivery, but so can not retrying it.
+    /// Changes the invisible time, capped at [`MAX_INVISIBLE_TIME`]. Retrying the request can cause an extra
+    /// delivery, but so can not retrying it.
     fn change<'a>(
         &'a self,
         record: &'a LeasedRecord,
@@ -381,7 +392,8 @@ impl Settler {
         })
     }
 
-    /// Builds the error for a failed request. Warns once if the user lacks the permission on the retry topic, which is easy to overlook.
+    /// Builds the error for a failed request. Warns once if the user lacks the permission on the retry topic,
+    /// which is easy to overlook.
     fn settle_error(&self, handle: &ReceiptHandle, failure: &PeerFailure) -> SettleError {
         let error = failure.error();
         if matches!(error, OperationError::Answer { remark, .. } if is_access_refusal(remark))
@@ -414,9 +426,11 @@ enum NextAttempt {
     Higher,
 }
 
-/// Where counting finished deliveries stops. The count only limits pipelining, and this exceeds what is ever requested from one broker at a time.
+/// Where counting finished deliveries stops. The count only limits pipelining, and this exceeds what is ever
+/// requested from one broker at a time.
 const MAX_COUNTED: usize = 1_024;
-/// How long the copy of a message from a batch record is retried in the background: longer than a broker restart.
+/// How long the copy of a message from a batch record is retried in the background: longer than a broker
+/// restart.
 const MAX_COPY_TIME: Duration = Duration::from_secs(180);
 /// The backoff before a failed background ack is retried with a new timeout.
 const ACK_PAUSE: Duration = Duration::from_millis(500);
@@ -424,9 +438,12 @@ const ACK_PAUSE: Duration = Duration::from_millis(500);
 const COPY_PAUSE: Duration = Duration::from_secs(2);
 /// The invisible time of messages that are released.
 const RELEASE_AFTER: Duration = Duration::from_millis(1);
-/// Replaces [`RELEASE_AFTER`] while the broker could deliver the messages to a poll that this consumer has abandoned. By then an exiting process has closed the connection, which cancels the poll. A process that keeps running releases the messages again.
+/// Replaces [`RELEASE_AFTER`] while the broker could deliver the messages to a poll that this consumer has
+/// abandoned. By then an exiting process has closed the connection, which cancels the poll. A process that
+/// keeps running releases the messages again.
 const RELEASE_AFTER_EXIT: Duration = Duration::from_secs(1);
 /// The shortest invisible time that the builder accepts.
 pub(super) const MIN_INVISIBLE_TIME: Duration = Duration::from_secs(5);
-/// Brokers cannot schedule the end of a longer invisible time (`timerMaxDelaySec`), and redeliver the message at once if the time overflows.
+/// Brokers cannot schedule the end of a longer invisible time (`timerMaxDelaySec`), and redeliver the message
+/// at once if the time overflows.
 pub(super) const MAX_INVISIBLE_TIME: Duration = Duration::from_secs(3 * 24 * 60 * 60);

@@ -1,8 +1,12 @@
-//! The task that polls one [`Source`]: a broker, or a queue if messages are ordered. `main_task.rs` spawns it.
+//! The task that polls one [`Source`]: a broker, or a queue if messages are ordered. `main_task.rs` spawns
+//! it.
 //!
-//! It normally keeps one long poll in flight, and pipelines requests while the source has a backlog. Each request holds a [`Credit`]: buffer capacity that is reserved for the response, and freed when the credit is dropped.
+//! It normally keeps one long poll in flight, and pipelines requests while the source has a backlog. Each
+//! request holds a [`Credit`]: buffer capacity that is reserved for the response, and freed when the credit
+//! is dropped.
 //!
-//! The main task runs [`Poller::release_surplus`], which returns messages that wait in the buffer for too long.
+//! The main task runs [`Poller::release_surplus`], which returns messages that wait in the buffer for too
+//! long.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -47,9 +51,11 @@ struct BacklogEstimate {
 }
 
 impl Poller {
-    /// Polls `source` whenever the buffer has capacity. Returns when the consumer closes, or the broker has been missing from the route for [`MAX_ABSENCE`].
+    /// Polls `source` whenever the buffer has capacity. Returns when the consumer closes, or the broker has
+    /// been missing from the route for [`MAX_ABSENCE`].
     ///
-    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
+    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible
+    /// time has ended.
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
         let mut pauses = POLL_PAUSES;
         let mut last_in_route = Instant::now();
@@ -67,7 +73,8 @@ impl Poller {
                 continue;
             };
             last_in_route = Instant::now();
-            // A blocked queue is polled only to apply an offset reset, and a trial request only probes for a backlog. Neither should be held as a long poll.
+            // A blocked queue is polled only to apply an offset reset, and a trial request only probes for a
+            // backlog. Neither should be held as a long poll.
             let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
             let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
             let attempt_id = ordered.as_ref().map(OrderedQueue::attempt_id).unwrap_or_default();
@@ -91,7 +98,8 @@ impl Poller {
                     report_failure(error, &monitor, &self.window);
                     self.settler.routes.request_refresh(&self.settler.topic);
                     if is_gone {
-                        // The queue may not exist any more. If it does, the next lookup of the route finds it.
+                        // The queue may not exist any more. If it does, the next lookup of the route finds
+                        // it.
                         return self.pause(MAX_PAUSE).await;
                     }
                     pauses.next()
@@ -101,7 +109,8 @@ impl Poller {
         }
     }
 
-    /// Pauses for a broker whose master has not been in the route for `absence`. Returns false if the source is to be given up.
+    /// Pauses for a broker whose master has not been in the route for `absence`. Returns false if the source
+    /// is to be given up.
     async fn wait_for_master(&self, monitor: &SourceMonitor, absence: Duration) -> bool {
         monitor.absent(absence);
         if absence > MAX_ABSENCE {
@@ -113,7 +122,8 @@ impl Poller {
         true
     }
 
-    /// Sends the request that `credit` was reserved for, and pipelines more if there is a backlog. Returns the minimum interval from this request's start to the next request.
+    /// Sends the request that `credit` was reserved for, and pipelines more if there is a backlog. Returns
+    /// the minimum interval from this request's start to the next request.
     async fn receive(
         &self,
         poll: Poll<'_>,
@@ -138,7 +148,8 @@ impl Poller {
         };
         poll.monitor.responded();
         self.learn(backlog, flight, &popped);
-        // Avoid a busy loop if the broker returns empty responses immediately. After a trial request, the long poll follows without delay.
+        // Avoid a busy loop if the broker returns empty responses immediately. After a trial request, the
+        // long poll follows without delay.
         let interval =
             if popped.messages.is_empty() && !credit.is_trial { MIN_PAUSE } else { Duration::ZERO };
         self.take_in(popped.messages, ordered);
@@ -186,7 +197,8 @@ impl Poller {
         }
     }
 
-    /// Pipelines requests while the broker has a backlog and the application keeps up. These requests are not long polls.
+    /// Pipelines requests while the broker has a backlog and the application keeps up. These requests are not
+    /// long polls.
     ///
     /// All responses are awaited, even after a failure, because their messages are leased to this consumer.
     async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
@@ -229,7 +241,8 @@ impl Poller {
     ) -> Option<Credit<'_, LeaseBuffer>> {
         let settler = &self.settler;
         let peer = Some(poll.peer);
-        // Only finished messages prove that the application is fast: many slow handlers also take their first messages immediately.
+        // Only finished messages prove that the application is fast: many slow handlers also take their first
+        // messages immediately.
         let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
         let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);
         if depth <= in_flight.max(1) {

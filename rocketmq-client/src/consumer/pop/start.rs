@@ -1,7 +1,9 @@
-//! Establishes a group's start position at each broker, without receiving a message. `PopConsumer::start` does this for all brokers, and otherwise the first poll of each broker does.
+//! Establishes a group's start position at each broker, without receiving a message. `PopConsumer::start`
+//! does this for all brokers, and otherwise the first poll of each broker does.
 //!
-//! Brokers apply [`StartPosition::Latest`] to each queue when it is first read. That skips the messages of a queue that is added later, or
-//! whose broker is reached late. So the consumer stores the start of a new group itself, and its requests ask for the earliest message.
+//! Brokers apply [`StartPosition::Latest`] to each queue when it is first read. That skips the messages of a
+//! queue that is added later, or whose broker is reached late. So the consumer stores the start of a new
+//! group itself, and its requests ask for the earliest message.
 
 mod past_end;
 mod pulled;
@@ -90,7 +92,8 @@ impl BrokerStarts {
         }
     }
 
-    /// Retries the start at one broker until it succeeds. Returning drops `source`, which tells the monitor that this broker is ready.
+    /// Retries the start at one broker until it succeeds. Returning drops `source`, which tells the monitor
+    /// that this broker is ready.
     async fn start_at(self: Arc<Self>, source: SourceMonitor) {
         let Settler { routes, topic, .. } = &*self.settler;
         let mut pauses = POLL_PAUSES;
@@ -108,7 +111,8 @@ impl BrokerStarts {
         }
     }
 
-    /// Returns where the broker should start in queues for which the group has no offset. Called before each poll. Fails if the broker is too old for POP in the configured order. Cancel safe.
+    /// Returns where the broker should start in queues for which the group has no offset. Called before each
+    /// poll. Fails if the broker is too old for POP in the configured order. Cancel safe.
     pub(super) fn position<'a>(
         &'a self,
         source: &'a SourceMonitor,
@@ -155,7 +159,8 @@ impl BrokerStarts {
         Ok(position)
     }
 
-    /// Moves back any `used` offset that is past the end of its queue. If the broker refuses to report the ends, the offsets stay unchanged.
+    /// Moves back any `used` offset that is past the end of its queue. If the broker refuses to report the
+    /// ends, the offsets stay unchanged.
     async fn check_ends(
         &self,
         peer: &Peer,
@@ -198,7 +203,8 @@ impl BrokerStarts {
         Ok(StartPosition::Latest)
     }
 
-    /// Requests zero messages. The broker checks permissions and filter, and stores an offset for each queue without one.
+    /// Requests zero messages. The broker checks permissions and filter, and stores an offset for each queue
+    /// without one.
     async fn pop_nothing(
         &self,
         source: &SourceMonitor,
@@ -229,7 +235,8 @@ impl BrokerStarts {
     }
 }
 
-/// Whether `error` is a definitive refusal of an offset request. The broker may still deliver messages, for example for a static topic, or to a user without the `GET` permission.
+/// Whether `error` is a definitive refusal of an offset request. The broker may still deliver messages, for
+/// example for a static topic, or to a user without the `GET` permission.
 fn is_withheld(error: &OffsetError) -> bool {
     match error {
         OffsetError::Operation(OperationError::Answer { code, remark }) => {

@@ -1,6 +1,7 @@
 //! The main task of a pull consumer, which the handle starts on first use.
 //!
-//! The task assigns itself the queues that the application chose, or all queues of the topic. It spawns a puller per queue and a commit loop per broker, and makes the final commits after the close.
+//! The task assigns itself the queues that the application chose, or all queues of the topic. It spawns a
+//! puller per queue and a commit loop per broker, and makes the final commits after the close.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +31,8 @@ use crate::{
     runtime::{futures::boxed, tasks::joined},
 };
 
-/// State shared by a pull consumer's handles and its main task. Dropping the last handle closes the consumer, which stops the task.
+/// State shared by a pull consumer's handles and its main task. Dropping the last handle closes the consumer,
+/// which stops the task.
 pub(super) struct PullShared {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) subscription: Arc<Subscription>,
@@ -45,7 +47,8 @@ impl Drop for PullShared {
     }
 }
 
-/// Pulls and commits until the consumer closes. Then commits twice: immediately, and again after the running handlers have finished.
+/// Pulls and commits until the consumer closes. Then commits twice: immediately, and again after the running
+/// handlers have finished.
 pub(super) async fn run(shared: Arc<PullShared>) {
     let fetcher = &shared.fetcher;
     let mut tasks = JoinSet::new();
@@ -83,7 +86,8 @@ async fn warn_of_dropped(fetcher: &Fetcher) {
     }
 }
 
-/// Applies the offset resets that a broker pushes on behalf of an operator. The broker does not store these offsets itself.
+/// Applies the offset resets that a broker pushes on behalf of an operator. The broker does not store these
+/// offsets itself.
 async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
     let offsets = Offsets::internal(Arc::clone(&fetcher.client)).repeated();
     loop {
@@ -137,11 +141,13 @@ fn requesters(queues: usize, limit: usize) -> usize {
     if queues <= MAX_BATCH {
         return queues;
     }
-    // With this many queues, the default share is smaller than a full response. Halving the shares makes long polls leave half of the capacity to queues with a backlog.
+    // With this many queues, the default share is smaller than a full response. Halving the shares makes long
+    // polls leave half of the capacity to queues with a backlog.
     queues.max((2 * queues).min(limit))
 }
 
-/// Removes queues that no longer exist at their broker, which stops their pullers. If a whole broker is missing from the route, its queues are kept, because it may be restarting.
+/// Removes queues that no longer exist at their broker, which stops their pullers. If a whole broker is
+/// missing from the route, its queues are kept, because it may be restarting.
 fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<MessageQueue, Queue>) {
     let brokers: BTreeSet<_> = queues.iter().map(MessageQueue::broker).collect();
     assigned.retain(|queue, assigned| {

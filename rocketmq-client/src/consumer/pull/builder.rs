@@ -22,7 +22,8 @@ use crate::{
     protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// A builder for a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
+/// A builder for a [`PullConsumer`](crate::PullConsumer), returned by
+/// [`Client::pull_consumer`](crate::Client::pull_consumer).
 #[derive(Clone)]
 #[must_use]
 pub struct PullConsumerBuilder {
@@ -39,9 +40,11 @@ impl PullConsumerBuilder {
         Self { client, settings, fetch: FetchSettings::new(RULES), queues: None }
     }
 
-    /// Sets the queues to read. There must be at least one, and all must belong to the consumer's topic. Default: all readable queues of the topic, including queues that are added later.
+    /// Sets the queues to read. There must be at least one, and all must belong to the consumer's topic.
+    /// Default: all readable queues of the topic, including queues that are added later.
     ///
-    /// Pull consumers in the same group do not divide the queues among themselves: every consumer that reads a queue receives all of its messages.
+    /// Pull consumers in the same group do not divide the queues among themselves: every consumer that reads
+    /// a queue receives all of its messages.
     pub fn queues(mut self, queues: impl IntoIterator<Item = MessageQueue>) -> Self {
         self.queues = Some(queues.into_iter().collect());
         self
@@ -49,36 +52,45 @@ impl PullConsumerBuilder {
 
     /// Sets which messages are received. Default: all. Messages that are filtered out count as acked.
     ///
-    /// Apache's proxy does not validate filters. Behind the proxy, an invalid SQL filter is reported only when the first message would be delivered.
+    /// Apache's proxy does not validate filters. Behind the proxy, an invalid SQL filter is reported only
+    /// when the first message would be delivered.
     pub fn filter(mut self, filter: MessageFilter) -> Self {
         self.settings.filter = filter;
         self
     }
 
-    /// Sets where a queue starts if the group has no committed offset for it. Default [`QueuePosition::Latest`]: the consumer receives the messages sent after it started, including those in queues that are added later.
+    /// Sets where a queue starts if the group has no committed offset for it.
+    /// Default [`QueuePosition::Latest`]: the consumer receives the messages sent after it started, including
+    /// those in queues that are added later.
     ///
-    /// `Latest` applies only to a new group. If the group has an offset for any of the consumer's other queues, or if a broker cannot be queried, the queue starts at its first message.
+    /// `Latest` applies only to a new group. If the group has an offset for any of the consumer's other
+    /// queues, or if a broker cannot be queried, the queue starts at its first message.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = position;
         self
     }
 
-    /// Delivers a message only after all earlier messages in its queue are finished, or together with them in one batch. Default: messages are delivered in offset order, but do not wait for each other.
+    /// Delivers a message only after all earlier messages in its queue are finished, or together with them in
+    /// one batch. Default: messages are delivered in offset order, but do not wait for each other.
     ///
-    /// With this setting, [`run`](crate::PullConsumer::run) processes one message per queue at a time, and a batch contains consecutive messages from a single queue.
+    /// With this setting, [`run`](crate::PullConsumer::run) processes one message per queue at a time, and a
+    /// batch contains consecutive messages from a single queue.
     pub fn ordered(mut self) -> Self {
         self.fetch.order = Order::Queue;
         self
     }
 
-    /// Sets the delays before a failed message is retried: after its first attempt, after its second, and so on. The last delay applies to all further attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each. Default 1 s.
+    /// Sets the delays before a failed message is retried: after its first attempt, after its second, and so
+    /// on. The last delay applies to all further attempts. Accepts 1 to 1,024 delays of 1 ms to 2 hours each.
+    /// Default 1 s.
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
         self.fetch.retry.set_delays(delays);
         self
     }
 
-    /// Sets the number of failed attempts after which a message moves to the dead-letter queue, the topic `%DLQ%<group>`. At least 1. Default: no limit.
+    /// Sets the number of failed attempts after which a message moves to the dead-letter queue, the topic
+    /// `%DLQ%<group>`. At least 1. Default: no limit.
     ///
     /// Attempts are counted in memory only. Dropping a message without an ack does not count as a failure.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
@@ -86,13 +98,15 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets how long a handler may take before [`run`](crate::PullConsumer::run) cancels it and counts its message as failed. Default 15 minutes. [`Duration::MAX`] disables the timeout.
+    /// Sets how long a handler may take before [`run`](crate::PullConsumer::run) cancels it and counts its
+    /// message as failed. Default 15 minutes. [`Duration::MAX`] disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.settings.process_timeout = timeout;
         self
     }
 
-    /// Sets a callback that can amend a message's tracing span before the message is processed. See [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
+    /// Sets a callback that can amend a message's tracing span before the message is processed. See
+    /// [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
@@ -101,29 +115,36 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets what happens when the consumer's next offset is out of range for a queue. Default [`InvalidOffset::Earliest`].
+    /// Sets what happens when the consumer's next offset is out of range for a queue. Default
+    /// [`InvalidOffset::Earliest`].
     pub const fn invalid_offset(mut self, rule: InvalidOffset) -> Self {
         self.fetch.invalid_offset = rule;
         self
     }
 
-    /// Waits for the topic to be created if it does not exist, and logs a warning once a minute. By default, `receive` returns an error for a missing topic.
+    /// Waits for the topic to be created if it does not exist, and logs a warning once a minute. By default,
+    /// `receive` returns an error for a missing topic.
     ///
-    /// The topic is looked up every 3 s. Messages sent before it is found are received, even with [`QueuePosition::Latest`].
+    /// The topic is looked up every 3 s. Messages sent before it is found are received, even with
+    /// [`QueuePosition::Latest`].
     pub const fn wait_for_topic(mut self) -> Self {
         self.settings.wait_for_topic = true;
         self
     }
 
-    /// Sets the long-poll timeout: how long a broker holds a request while it has no messages. Default 15 s, at most 30 s.
+    /// Sets the long-poll timeout: how long a broker holds a request while it has no messages. Default 15 s,
+    /// at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.settings.poll_time = time;
         self
     }
 
-    /// Sets how many messages are prefetched across all queues. Default 1,024, plus up to 4,096 in [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the pipelined pulls.
+    /// Sets how many messages are prefetched across all queues. Default 1,024, plus up to 4,096 in [pipelined
+    /// pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the
+    /// pipelined pulls.
     ///
-    /// For ordered batches, the default grows to two batches per queue, but at most 2,048 messages per queue. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
+    /// For ordered batches, the default grows to two batches per queue, but at most 2,048 messages per queue.
+    /// [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
     /// If the limit is lower than the number of queues, each idle queue can add one message beyond the limit.
     #[doc(alias("prefetch", "backpressure"))]
@@ -134,39 +155,50 @@ impl PullConsumerBuilder {
 
     /// Sets the number of buffered bytes at which prefetching pauses. Default 16 MiB.
     ///
-    /// The limit covers the buffer and the responses in flight, including the first responses after the start. It can be exceeded by responses to long polls, and by a response that is much larger than the previous one.
+    /// The limit covers the buffer and the responses in flight, including the first responses after the
+    /// start. It can be exceeded by responses to long polls, and by a response that is much larger than the
+    /// previous one.
     ///
-    /// Small messages count double, because they stay in their response's allocation, which can be twice as large as its content. Bodies stay compressed in the buffer.
+    /// Small messages count double, because they stay in their response's allocation, which can be twice as
+    /// large as its content. Bodies stay compressed in the buffer.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.limits.bytes = bytes;
         self
     }
 
-    /// Sets the maximum number of pulls in flight per queue. Default 16, from 1 to 256. See [`GroupConsumerBuilder::max_pulls_per_queue`](crate::GroupConsumerBuilder::max_pulls_per_queue).
+    /// Sets the maximum number of pulls in flight per queue. Default 16, from 1 to 256. See
+    /// [`GroupConsumerBuilder::max_pulls_per_queue`](crate::GroupConsumerBuilder::max_pulls_per_queue).
     #[doc(alias("pipelining", "depth"))]
     pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
         self.fetch.max_pulls = pulls;
         self
     }
 
-    /// Sets the maximum decompressed size of a message body. Default 32 MiB, at least 1 byte. A message that exceeds it is treated as [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by the frame size.
+    /// Sets the maximum decompressed size of a message body. Default 32 MiB, at least 1 byte. A message that
+    /// exceeds it is treated as [unreadable](Self::on_unreadable). Uncompressed bodies are limited only by
+    /// the frame size.
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
         self.settings.decode.max_body_bytes = bytes;
         self
     }
 
-    /// Sets the maximum number of messages that this consumer delivers per second. Default: no limit. At least 1.
+    /// Sets the maximum number of messages that this consumer delivers per second. Default: no limit. At
+    /// least 1.
     ///
-    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run time.
+    /// See [`set_max_rate`](crate::MessageConsumer::set_max_rate) for details, and to change the limit at run
+    /// time.
     #[doc(alias("rate limit", "rate_limit", "throttle", "pullInterval"))]
     pub const fn max_rate(mut self, per_second: u32) -> Self {
         self.settings.max_rate = Some(per_second);
         self
     }
 
-    /// Sets a callback for messages that cannot be decoded. It is called before the offset advances past the message. Default: none. With or without a callback, the message is logged and counted in [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
+    /// Sets a callback for messages that cannot be decoded. It is called before the offset advances past the
+    /// message. Default: none. With or without a callback, the message is logged and counted in
+    /// [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
     ///
-    /// The callback runs inside [`receive`](crate::PullConsumer::receive) and should not block. Panics are caught.
+    /// The callback runs inside [`receive`](crate::PullConsumer::receive) and should not block. Panics are
+    /// caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.settings.on_unreadable = Some(Arc::new(report));
         self
@@ -174,7 +206,8 @@ impl PullConsumerBuilder {
 
     /// Sets how often changed offsets are committed. Default 1 s. Must not be zero.
     ///
-    /// [`Duration::MAX`] disables periodic commits. Offsets are then committed only by [`commit`](crate::PullConsumer::commit), after an operator resets them, and when the consumer closes.
+    /// [`Duration::MAX`] disables periodic commits. Offsets are then committed only by
+    /// [`commit`](crate::PullConsumer::commit), after an operator resets them, and when the consumer closes.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;
         self
@@ -182,7 +215,10 @@ impl PullConsumerBuilder {
 
     /// Reads from the group's committed offsets without changing them. Default: off.
     ///
-    /// The consumer never commits, even if messages are acked or [`commit`](crate::PullConsumer::commit) is called. Like `mqadmin`, it pulls as the group `TOOLS_CONSUMER`, because a pull can consume its group's pending offset reset, or move the position of the group's POP consumers. If the brokers do not allow `TOOLS_CONSUMER`, [`receive`](crate::PullConsumer::receive) fails with a permanent error.
+    /// The consumer never commits, even if messages are acked or [`commit`](crate::PullConsumer::commit) is
+    /// called. Like `mqadmin`, it pulls as the group `TOOLS_CONSUMER`, because a pull can consume its group's
+    /// pending offset reset, or move the position of the group's POP consumers. If the brokers do not allow
+    /// `TOOLS_CONSUMER`, [`receive`](crate::PullConsumer::receive) fails with a permanent error.
     pub const fn read_only(mut self) -> Self {
         self.fetch.is_read_only = true;
         self
@@ -212,7 +248,8 @@ impl fmt::Debug for PullConsumerBuilder {
     }
 }
 
-/// How the fetch engine behaves for a pull consumer, where the application chooses the queues and decides what to process.
+/// How the fetch engine behaves for a pull consumer, where the application chooses the queues and decides
+/// what to process.
 const RULES: Rules = Rules {
     is_exclusive: false,
     has_retry_topic: false,

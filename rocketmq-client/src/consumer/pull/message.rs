@@ -13,11 +13,14 @@ use crate::{
 
 /// A message returned by [`PullConsumer::receive`](crate::PullConsumer::receive).
 ///
-/// If the message is dropped without an ack, it holds back its queue's committed offset until a seek or a restart, and the consumer logs a warning once a minute. An [ordered](crate::PullConsumerBuilder::ordered) consumer instead redelivers it after 1 s, with the same attempt number.
+/// If the message is dropped without an ack, it holds back its queue's committed offset until a seek or a
+/// restart, and the consumer logs a warning once a minute. An [ordered](crate::PullConsumerBuilder::ordered)
+/// consumer instead redelivers it after 1 s, with the same attempt number.
 #[must_use = "the committed offset cannot advance past a message that is not acked"]
 pub struct PulledMessage(pub(super) Fetched);
 
-/// A message that was received but not acked. See [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
+/// A message that was received but not acked. See
+/// [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnackedMessage {
@@ -25,7 +28,8 @@ pub struct UnackedMessage {
     pub queue: MessageQueue,
     /// The message's offset. The queue's committed offset cannot advance past it.
     pub offset: i64,
-    /// The time since the message was received. It may be overestimated by up to a second, or by more if the message arrived behind over a thousand other uncommitted messages.
+    /// The time since the message was received. It may be overestimated by up to a second, or by more if the
+    /// message arrived behind over a thousand other uncommitted messages.
     pub age: Duration,
 }
 
@@ -36,9 +40,12 @@ impl PulledMessage {
         self.0.message()
     }
 
-    /// Acknowledges the message as processed. No request is sent: the consumer commits its offsets periodically.
+    /// Acknowledges the message as processed. No request is sent: the consumer commits its offsets
+    /// periodically.
     ///
-    /// A queue's committed offset is the offset of its first unacked message. After a restart, all messages from that offset on are redelivered, even if they were acked. The ack has no effect if a seek has repositioned the queue since the message was received.
+    /// A queue's committed offset is the offset of its first unacked message. After a restart, all messages
+    /// from that offset on are redelivered, even if they were acked. The ack has no effect if a seek has
+    /// repositioned the queue since the message was received.
     pub fn ack(&self) {
         self.0.ack();
     }

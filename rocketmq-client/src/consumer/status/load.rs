@@ -1,8 +1,11 @@
-//! Diagnoses a consumer's bottleneck. This never affects the consumer's behaviour, and the only cost per message is a counter update.
+//! Diagnoses a consumer's bottleneck. This never affects the consumer's behaviour, and the only cost per
+//! message is a counter update.
 //!
-//! 1. About once a second, the engine makes an [`Observation`] of its existing state (`fetch/load.rs`, `pop/load.rs`).
+//! 1. About once a second, the engine makes an [`Observation`] of its existing state (`fetch/load.rs`,
+//!    `pop/load.rs`).
 //! 2. `load/cause.rs` attributes the observation to one cause.
-//! 3. `load/history.rs` derives the bottleneck from the causes of the last 30 s, and decides from the last minute's lag whether the consumer is falling behind.
+//! 3. `load/history.rs` derives the bottleneck from the causes of the last 30 s, and decides from the last
+//!    minute's lag whether the consumer is falling behind.
 //! 4. `load/missing.rs` keeps the backlog of a broker that has left the route in the lag.
 //! 5. [`run`] publishes the result to the status, the metric and the log.
 
@@ -102,7 +105,8 @@ impl Reporter<'_> {
         }
         let is_news = match self.warned {
             None => true,
-            // Warn again if the cause, and so the remedy, has changed. The pause keeps alternating causes from flooding the log.
+            // Warn again if the cause, and so the remedy, has changed. The pause keeps alternating causes
+            // from flooding the log.
             Some((warned, at)) => bottleneck != warned && bottleneck.is_cause() && now - at >= WARNING_PAUSE,
         };
         if load.is_falling_behind && is_news {
@@ -116,7 +120,8 @@ impl Reporter<'_> {
     }
 }
 
-/// The sampling interval. It divides neither a second nor a minute, so that samples do not synchronise with periodic traffic.
+/// The sampling interval. It divides neither a second nor a minute, so that samples do not synchronise with
+/// periodic traffic.
 const LOAD_INTERVAL: Duration = Duration::from_millis(1_070);
 // The documented period of a load is 30 s.
 const _: () = assert!((LOAD_INTERVAL.as_millis() * history::PERIOD as u128).abs_diff(30_000) < 500);

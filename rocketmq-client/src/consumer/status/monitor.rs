@@ -1,6 +1,9 @@
-//! Tracks which of a consumer's name servers and brokers are working. The consumer's log lines, status and readiness are derived from this state.
+//! Tracks which of a consumer's name servers and brokers are working. The consumer's log lines, status and
+//! readiness are derived from this state.
 //!
-//! A consumer has one [`Monitor`] per topic. A *source* is a task that sends requests to one broker, and reports to its [`SourceMonitor`]. Dropping that monitor removes the source. All monitors write to the same state in the [`ConsumerMonitor`].
+//! A consumer has one [`Monitor`] per topic. A *source* is a task that sends requests to one broker, and
+//! reports to its [`SourceMonitor`]. Dropping that monitor removes the source. All monitors write to the same
+//! state in the [`ConsumerMonitor`].
 //!
 //! A consumer is *ready* when each required topic has a route whose brokers allow reading, and each source
 //! has its position, is refused by its broker, or is idle. The start waits for that in [`Monitor::ready`].
@@ -96,7 +99,8 @@ struct SourceState {
     /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic
     /// is optional.
     is_positioned: bool,
-    /// Whether no response is expected: the source is paused or has stopped sending requests, or its broker has left.
+    /// Whether no response is expected: the source is paused or has stopped sending requests, or its broker
+    /// has left.
     is_idle: bool,
     responded: Option<Instant>,
     error: Option<ReceiveError>,
@@ -205,7 +209,8 @@ impl Monitor {
         self.update(|topic| topic.has_route = true);
     }
 
-    /// Records the result of the latest route lookup. Returns its error if that is permanent for this consumer.
+    /// Records the result of the latest route lookup. Returns its error if that is permanent for this
+    /// consumer.
     pub(crate) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
@@ -233,7 +238,8 @@ impl Monitor {
         self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
     }
 
-    /// Returns the consumer's status. First advances its state to `limit`, if `limit` is `Closed` or the consumer is ready.
+    /// Returns the consumer's status. First advances its state to `limit`, if `limit` is `Closed` or the
+    /// consumer is ready.
     pub(crate) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
         let state = self.consumer.state.borrow();
         let new = |name: &Arc<str>, since_response| BrokerStatus {
@@ -295,7 +301,8 @@ impl Monitor {
     /// Waits until each source has its position, or is refused by its broker. Fails at once if the consumer
     /// cannot go on.
     ///
-    /// Transient failures are returned only after [`START_TIMEOUT`]. Without a failure the wait needs no limit, because a request to an unresponsive peer eventually times out.
+    /// Transient failures are returned only after [`START_TIMEOUT`]. Without a failure the wait needs no
+    /// limit, because a request to an unresponsive peer eventually times out.
     pub(crate) async fn ready(&self) -> Result<(), ReceiveError> {
         let is_decided = |state: &MonitorState| state.is_ready() || state.final_error().is_some();
         let result = |state: &MonitorState| match state.final_error().or_else(|| state.obstacle()) {
@@ -312,7 +319,8 @@ impl Monitor {
         result(&state.expect("the monitor has the sender"))
     }
 
-    /// Logs a failure at most once a minute: per broker if the broker is down, and per broker, group and topic if it refuses the consumer.
+    /// Logs a failure at most once a minute: per broker if the broker is down, and per broker, group and
+    /// topic if it refuses the consumer.
     fn log(&self, broker: &str, error: &ReceiveError) {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let is_due = match error {
@@ -466,7 +474,8 @@ impl SourceMonitor {
         }
     }
 
-    /// Records that another member holds the queue's lock. This is not a failure, and says nothing about the queue's messages.
+    /// Records that another member holds the queue's lock. This is not a failure, and says nothing about the
+    /// queue's messages.
     pub(crate) fn locked_out(&self) {
         // `responded` stays as it is, or the status would show the locked queue as empty.
         self.update(|source| source.error.take().is_some());
@@ -553,7 +562,9 @@ impl Drop for SourceMonitor {
     }
 }
 
-/// How long a consumer actively looks for a broker that has left the route. If the broker returns later, the next regular lookup finds it.
+/// How long a consumer actively looks for a broker that has left the route. If the broker returns later, the
+/// next regular lookup finds it.
 pub(crate) const MAX_ABSENCE: Duration = Duration::from_secs(60);
-/// How long `start` tolerates transient failures. After this time it fails on any failure, but never merely because servers are slow.
+/// How long `start` tolerates transient failures. After this time it fails on any failure, but never merely
+/// because servers are slow.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);

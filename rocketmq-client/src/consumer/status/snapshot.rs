@@ -4,9 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe::load::ConsumerLoad};
 
-/// A consumer's state, and the health of its name servers and brokers. Use it to distinguish an empty topic from one that cannot be read.
+/// A consumer's state, and the health of its name servers and brokers. Use it to distinguish an empty topic
+/// from one that cannot be read.
 ///
-/// Health is derived from the consumer's requests for messages. It is therefore unknown before the first request, and does not change while the buffer is full. An unresponsive broker is detected 10 s after the poll time, and unresponsive name servers within 45 s.
+/// Health is derived from the consumer's requests for messages. It is therefore unknown before the first
+/// request, and does not change while the buffer is full. An unresponsive broker is detected 10 s after the
+/// poll time, and unresponsive name servers within 45 s.
 ///
 /// A name server that has just restarted knows only some brokers. The status and the consumer's `start` cover
 /// those, and the consumer finds the others later.
@@ -29,9 +32,11 @@ pub struct ConsumerStatus {
     pub state: ConsumerState,
     /// Whether the consumer has found the brokers of its topic.
     pub has_route: bool,
-    /// The error of the latest route lookup, if it failed. The consumer continues with the brokers that it knows.
+    /// The error of the latest route lookup, if it failed. The consumer continues with the brokers that it
+    /// knows.
     pub route_error: Option<RouteError>,
-    /// The brokers, sorted by name. A broker is omitted if all its queues are paused. It is also omitted after a minute's absence from the route, unless
+    /// The brokers, sorted by name. A broker is omitted if all its queues are paused. It is also omitted
+    /// after a minute's absence from the route, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
     /// The consumer's recent throughput, lag and bottleneck.
@@ -46,7 +51,8 @@ pub enum ConsumerState {
     NotStarted,
     /// The consumer is finding its brokers, joining its group, or determining start positions.
     Starting,
-    /// The consumer has completed the steps that [`start`](crate::MessageConsumer::start) waits for. It stays in this state during outages and pauses.
+    /// The consumer has completed the steps that [`start`](crate::MessageConsumer::start) waits for. It stays
+    /// in this state during outages and pauses.
     Running,
     /// The consumer was closed or shut down, and requests no more messages.
     Closed,
@@ -58,7 +64,8 @@ pub enum ConsumerState {
 pub struct BrokerStatus {
     /// The name of the broker.
     pub name: Arc<str>,
-    /// The time since the broker last responded to a request for messages, even with an empty response. This is the maximum over its queues, and `None` until it has responded for each queue.
+    /// The time since the broker last responded to a request for messages, even with an empty response. This
+    /// is the maximum over its queues, and `None` until it has responded for each queue.
     pub since_response: Option<Duration>,
     /// Why one of its queues cannot be read at the moment.
     pub error: Option<ReceiveError>,
@@ -73,7 +80,8 @@ impl BrokerStatus {
 }
 
 impl ConsumerStatus {
-    /// Returns whether the consumer is [running](ConsumerState::Running) and not all its brokers are failing. Intended for readiness probes.
+    /// Returns whether the consumer is [running](ConsumerState::Running) and not all its brokers are failing.
+    /// Intended for readiness probes.
     ///
     /// A ready consumer may still have [`errors`](Self::errors) that delay some messages.
     #[must_use]

@@ -22,7 +22,8 @@ pub(crate) enum Evidence {
 }
 
 impl Evidence {
-    /// The evidence of a request that failed after it had `waited` for the broker. `None` if the client is the cause.
+    /// The evidence of a request that failed after it had `waited` for the broker. `None` if the client is
+    /// the cause.
     pub(crate) fn of(error: &TransportError, waited: Duration) -> Option<Self> {
         match error.kind() {
             TransportErrorKind::ConnectFailed(_) | TransportErrorKind::BackingOff { .. } => {
@@ -34,8 +35,8 @@ impl Evidence {
                     Some(Self::of_silence(error, waited))
                 }
             },
-            // A lost connection alone is no evidence. If the next one cannot be opened, or ends without a response,
-            // that counts as a failed dial.
+            // A lost connection alone is no evidence. If the next one cannot be opened, or ends without a
+            // response, that counts as a failed dial.
             _ => None,
         }
     }

@@ -31,7 +31,8 @@ impl Trouble {
     /// Classifies an `error` that the broker caused. `None` if the error is ambiguous.
     pub(crate) fn of(error: &TransportError) -> Option<Self> {
         match error.kind() {
-            // The transport backs off after a failed dial as well as after a silent connection, so this could be either.
+            // The transport backs off after a failed dial as well as after a silent connection, so this could
+            // be either.
             TransportErrorKind::BackingOff { .. } => None,
             _ if error.stage() == Stage::Connect => Some(Self::Unreachable),
             _ => Some(Self::Unresponsive),

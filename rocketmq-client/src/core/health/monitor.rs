@@ -157,8 +157,8 @@ impl HealthMonitor {
         self.update(broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
     }
 
-    /// Records that the caller has dropped a request to `broker`. The probe starts with the next send, because a drop
-    /// can happen outside of a runtime.
+    /// Records that the caller has dropped a request to `broker`. The probe starts with the next send,
+    /// because a drop can happen outside of a runtime.
     #[cold]
     pub(crate) fn record_dropped(&self, broker: &BrokerAddress) {
         let now = Instant::now();
@@ -196,8 +196,8 @@ impl HealthMonitor {
         self.start_probes(table, now, |target| late.filter(|_| target == broker).cloned());
     }
 
-    /// Starts a task for each broker that has to be probed and has none. `late` returns the response that may still
-    /// come from a broker.
+    /// Starts a task for each broker that has to be probed and has none. `late` returns the response that may
+    /// still come from a broker.
     fn start_probes(
         &self,
         mut table: MutexGuard<'_, HealthTable>,

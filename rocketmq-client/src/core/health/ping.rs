@@ -11,8 +11,9 @@ use crate::runtime::futures::join_all;
 /// Pings each of `proxies` that is quiet while a request to it is about to time out. Returns when the sender
 /// of `proxies` is dropped.
 ///
-/// The transport retires a connection that had no response in the `min_silence` before a timeout. Behind a proxy, that may be the fault of
-/// one broker. The proxy answers pings itself, so the connection is kept if it works.
+/// The transport retires a connection that had no response in the `min_silence` before a timeout. Behind a
+/// proxy, that may be the fault of one broker. The proxy answers pings itself, so the connection is kept if
+/// it works.
 pub(crate) async fn ping_proxies(
     transport: &Transport,
     mut proxies: watch::Receiver<BTreeSet<Peer>>,

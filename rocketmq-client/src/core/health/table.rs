@@ -107,8 +107,8 @@ impl HealthTable {
         self.0.iter_mut().filter(is_unprobed).map(claim).collect()
     }
 
-    /// The time until the next probe of `broker`. `None` if no probe is needed. Zero means now, and the caller then has
-    /// to send one.
+    /// The time until the next probe of `broker`. `None` if no probe is needed. Zero means now, and the
+    /// caller then has to send one.
     pub(super) fn until_probe(&mut self, broker: &BrokerAddress, now: Instant) -> Option<Duration> {
         let record = self.find(broker).filter(|record| record.needs_probe(now))?;
         let due = record.probed_at.map_or(now, |last| last + PROBE_INTERVAL);
@@ -193,8 +193,8 @@ impl HealthRecord {
     }
 }
 
-/// The duration of the `nth` successive cool-down (from 1): 2 s, then twice as long each time, up to 30 s. A cool-down
-/// is successive if the one before ended less than twice its duration ago.
+/// The duration of the `nth` successive cool-down (from 1): 2 s, then twice as long each time, up to 30 s. A
+/// cool-down is successive if the one before ended less than twice its duration ago.
 fn cool_down(nth: u32) -> Duration {
     if nth == 0 { Duration::ZERO } else { exponential(MIN_COOL_DOWN, nth).min(MAX_COOL_DOWN) }
 }
@@ -203,8 +203,8 @@ fn cool_down(nth: u32) -> Duration {
 const MIN_COOL_DOWN: Duration = Duration::from_secs(2);
 /// The longest cool-down, which bounds how long sends avoid a broker that has recovered.
 pub(super) const MAX_COOL_DOWN: Duration = Duration::from_secs(30);
-/// The minimum cool-down of an unreachable broker after the last request or probe without a response. Probes are more
-/// frequent, so it only matters if they cannot be sent.
+/// The minimum cool-down of an unreachable broker after the last request or probe without a response. Probes
+/// are more frequent, so it only matters if they cannot be sent.
 const MIN_UNREACHABLE: Duration = Duration::from_secs(10);
 /// The minimum interval between two probes of a broker, which limits the extra load on a struggling broker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);

@@ -280,7 +280,8 @@ impl TransactionChecker {
         Ok(())
     }
 
-    /// Logs the failure of a decision that was written. The broker asks about the transaction unless it has carried the decision out.
+    /// Logs the failure of a decision that was written. The broker asks about the transaction unless it has
+    /// carried the decision out.
     ///
     /// # Errors
     ///

@@ -193,7 +193,8 @@ impl<'a> BrokerTask<'a> {
     /// Unregisters the groups that are no longer desired. Returns whether none is left at the broker. A later
     /// round retries a failed request.
     ///
-    /// That includes all groups at a broker that is no longer used: it would close the connection when their registration expires.
+    /// That includes all groups at a broker that is no longer used: it would close the connection when their
+    /// registration expires.
     async fn unregister_ended(&mut self, input: &RoundInput) -> bool {
         let ended = Vec::from_iter(self.registered.difference(&input.desired.group_set()).cloned());
         if ended.is_empty() {
@@ -233,7 +234,8 @@ impl<'a> BrokerTask<'a> {
         self.record(desired, &registered);
         let is_silent = matches!(&registered, Err(OperationError::Transport(error))
             if matches!(error.kind(), TransportErrorKind::DeadlineExpired));
-        // A producer notices a hanging broker in this way even if it is idle. A proxy answers heartbeats itself, which proves nothing.
+        // A producer notices a hanging broker in this way even if it is idle. A proxy answers heartbeats
+        // itself, which proves nothing.
         if is_silent || self.registrar.routes.proxies().contains(peer) {
             self.health.request_probe(peer);
         }

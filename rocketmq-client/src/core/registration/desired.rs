@@ -41,8 +41,8 @@ pub(super) struct Desired {
 }
 
 impl Desired {
-    /// The registrations that a client with these producers and subscriptions needs. A broker that only gets sends is included while one
-    /// of its topics is in use.
+    /// The registrations that a client with these producers and subscriptions needs. A broker that only gets
+    /// sends is included while one of its topics is in use.
     pub(super) fn at_brokers(
         members: &ClientMembers,
         subscriptions: &Subscriptions,
@@ -79,7 +79,8 @@ impl Desired {
         self.groups.producers.is_empty() && self.groups.consumers.is_empty()
     }
 
-    /// Whether the broker may have something to tell the client. A registration for sends alone can wait for the next regular heartbeat.
+    /// Whether the broker may have something to tell the client. A registration for sends alone can wait for
+    /// the next regular heartbeat.
     pub(super) fn is_urgent(&self) -> bool {
         self.is_read || self.passes_replies || !self.checked.is_empty()
     }

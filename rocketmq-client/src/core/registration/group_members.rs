@@ -20,7 +20,8 @@ pub(crate) trait GroupMember: PeerRequestHandler {
     fn has_ended(&self) -> bool;
 }
 
-/// The members by group. A broker knows one member per group and connection, so the client has no other consumer of their groups. Cheap to clone.
+/// The members by group. A broker knows one member per group and connection, so the client has no other
+/// consumer of their groups. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupMembers(Arc<Mutex<MemberTable>>);
 

@@ -56,8 +56,8 @@ impl ClientMember {
 
     /// Counts an operation as in progress until the token is dropped.
     ///
-    /// An operation first takes its token and then checks [`is_closed`](Self::is_closed), so that a shutdown waits for
-    /// every operation that was accepted.
+    /// An operation first takes its token and then checks [`is_closed`](Self::is_closed), so that a shutdown
+    /// waits for every operation that was accepted.
     pub(crate) fn begin(&self) -> TaskTrackerToken {
         self.operations.token()
     }
@@ -99,8 +99,8 @@ impl ClientMember {
 }
 
 impl ClientMembers {
-    /// Adds a producer of `group` that the brokers of `checked_topics` may ask about transactions. It is closed from the start if the
-    /// client was shut down.
+    /// Adds a producer of `group` that the brokers of `checked_topics` may ask about transactions. It is
+    /// closed from the start if the client was shut down.
     pub(crate) fn join(&self, group: Arc<str>, checked_topics: &[Arc<str>]) -> ClientMember {
         let member = ClientMember::new(group, KeptTopics::configured(checked_topics));
         self.0.send_modify(|list| {

@@ -63,5 +63,6 @@ impl OtherMembers {
     }
 }
 
-/// How long a group counts as divided. A restarted broker lists nobody until the next heartbeats, and a member may be restarting.
+/// How long a group counts as divided. A restarted broker lists nobody until the next heartbeats, and a
+/// member may be restarting.
 const MEMORY: Duration = Duration::from_secs(120);

@@ -93,7 +93,8 @@ impl Registrar {
         join_all(announced).await;
     }
 
-    /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is known that none does.
+    /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is
+    /// known that none does.
     ///
     /// The proxy returns an error for an empty group, so these consumers never register there. It would not
     /// notify them of new members either.
@@ -121,7 +122,8 @@ impl Registrar {
         !is_divided
     }
 
-    /// Unregisters `group` at a broker that should keep the `remaining` registration. Returns whether the broker has confirmed it.
+    /// Unregisters `group` at a broker that should keep the `remaining` registration. Returns whether the
+    /// broker has confirmed it.
     pub(super) async fn unregister(&self, broker: &Peer, group: &ClientGroup, remaining: &Desired) -> bool {
         let namespace = self.routes.namespace();
         let (producer_group, consumer_group) = match group {
@@ -149,5 +151,6 @@ impl Registrar {
     }
 }
 
-/// The name of [`ClientGroup::Replies`]. Each Java client registers this group, without a namespace, so brokers and hosted services allow it.
+/// The name of [`ClientGroup::Replies`]. Each Java client registers this group, without a namespace, so
+/// brokers and hosted services allow it.
 const REPLY_GROUP: &str = "CLIENT_INNER_PRODUCER";

@@ -89,7 +89,8 @@ impl Subscription {
         self.is_closed.store(true, Relaxed);
     }
 
-    /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns them. Cancel safe.
+    /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns
+    /// them. Cancel safe.
     pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, OffsetReset> {
         self.was_reset.notified().await;
         mem::take(&mut self.resets())
@@ -99,8 +100,8 @@ impl Subscription {
         self.resets.lock()
     }
 
-    /// Whether two consumers share messages, but select them in different ways. Messages that one of them does not select would be lost for
-    /// the other.
+    /// Whether two consumers share messages, but select them in different ways. Messages that one of them
+    /// does not select would be lost for the other.
     fn contradicts(&self, other: &Self) -> bool {
         (&self.group, &self.topic) == (&other.group, &other.topic)
             && !self.is_closed.load(Relaxed)

@@ -1,4 +1,5 @@
-//! The records of a trace topic (`TraceDataEncoder`): fields with U+0001 between them, and U+0002 after the last one.
+//! The records of a trace topic (`TraceDataEncoder`): fields with U+0001 between them, and U+0002 after the
+//! last one.
 
 use std::{
     fmt::{Display, Write},

@@ -136,7 +136,8 @@ impl MessageTrace {
         })
     }
 
-    /// Returns whether all waiting records were sent. After a failure it drops the rest, since it would probably fail as well.
+    /// Returns whether all waiting records were sent. After a failure it drops the rest, since it would
+    /// probably fail as well.
     fn send_waiting(&self) -> BoxFuture<'_, bool> {
         boxed(async move {
             let mut waiting = mem::take(&mut *self.waiting.lock());

@@ -31,7 +31,8 @@ pub(super) fn findings<'a>(
     // The second snapshot's offsets may be up to one commit interval staler than the first's.
     let noise = MIN_GROWTH.max((flow.rate_out() * COMMIT_INTERVAL.as_secs_f64()) as u64);
     let has_grown = flow.arrived.saturating_sub(flow.passed) > noise;
-    // A member has watched for a minute, so it notices a slower growth, and one that the progress of other members hides.
+    // A member has watched for a minute, so it notices a slower growth, and one that the progress of other
+    // members hides.
     let behind =
         loads.filter(|(_, load)| load.is_falling_behind || (has_grown && load.bottleneck.is_cause()));
     let finding = |(member, load): (String, &ConsumerLoad)| Finding {
@@ -44,7 +45,8 @@ pub(super) fn findings<'a>(
     if findings.is_empty() && has_grown { vec![Finding::new(GROWING, flow)] } else { findings }
 }
 
-/// The problem of a `queue` whose offset has not moved, by the `load` of its owner. `None` if the queue only waits for its turn.
+/// The problem of a `queue` whose offset has not moved, by the `load` of its owner. `None` if the queue only
+/// waits for its turn.
 pub(super) fn why_stuck(queue: &MessageQueue, load: &ConsumerLoad) -> Option<Problem> {
     let explained = Some(Problem { remedy: load.remedy_template(), ..STUCK });
     match load.bottleneck {

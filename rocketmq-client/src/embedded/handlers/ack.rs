@@ -102,7 +102,8 @@ pub(super) fn change_invisible_time(
     Ok(success(changed, ""))
 }
 
-/// The queue and the handle of a message; refused if the handle is malformed or the broker does not have the message.
+/// The queue and the handle of a message; refused if the handle is malformed or the broker does not have the
+/// message.
 fn delivered(
     broker: BrokerContext<'_>,
     header: &AckMessage<'_>,

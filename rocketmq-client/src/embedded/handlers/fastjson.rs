@@ -14,8 +14,8 @@ pub(super) fn to_json(value: &impl Serialize) -> Bytes {
     json.into()
 }
 
-/// Omits the quotes of number keys. The serializer calls `begin_string` before it says whether a string or a number
-/// follows, so the opening quote is written by the next call.
+/// Omits the quotes of number keys. The serializer calls `begin_string` before it says whether a string or a
+/// number follows, so the opening quote is written by the next call.
 struct BareNumberKeys {
     quotes: Quotes,
 }

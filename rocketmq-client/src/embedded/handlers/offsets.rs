@@ -31,8 +31,8 @@ pub(super) fn min_offset(request: &Command) -> Result<Response, RequestRefusal> 
     Ok(offset(0))
 }
 
-/// The offset of the first message of a queue that was stored at a given time or later, or with the boundary `UPPER` of
-/// the last one that was stored at that time or earlier.
+/// The offset of the first message of a queue that was stored at a given time or later, or with the boundary
+/// `UPPER` of the last one that was stored at that time or earlier.
 pub(super) fn search_offset(
     broker: BrokerContext<'_>,
     request: &Command,
@@ -120,7 +120,8 @@ pub(super) fn reset_offsets(
     Ok(success((), ResetBody::of(offsets.into_iter().collect()).to_json()))
 }
 
-/// Commits `offset` if the queue exists. Pulls can commit too. Returns false if a reset waits for its pull, and the commit is ignored.
+/// Commits `offset` if the queue exists. Pulls can commit too. Returns false if a reset waits for its pull,
+/// and the commit is ignored.
 pub(super) fn commit(
     broker: BrokerContext<'_>,
     group: &str,

@@ -94,7 +94,8 @@ impl<'a> GroupPop<'a> {
                 StartPosition::Latest if broker.state.has_old_topics => {
                     (broker.state.store.queue_len(queue.key()) - 1).max(0)
                 }
-                // Real brokers ignore `Latest` while the first message of a queue is in memory (`PopMessageProcessor.getInitOffset`).
+                // Real brokers ignore `Latest` while the first message of a queue is in memory
+                // (`PopMessageProcessor.getInitOffset`).
                 StartPosition::Earliest | StartPosition::Latest => 0,
             };
             offsets.set(&queue.group, queue.key(), start)?;
@@ -151,7 +152,8 @@ impl<'a> GroupPop<'a> {
         Ok(response)
     }
 
-    /// Adds up to `room` messages of a queue to a delivery. Returns the offset from which they were read, too.
+    /// Adds up to `room` messages of a queue to a delivery. Returns the offset from which they were read,
+    /// too.
     fn deliver(
         &self,
         queue: &GroupQueue,
@@ -199,8 +201,8 @@ impl<'a> GroupPop<'a> {
         Ok((start_offset, scan))
     }
 
-    /// Reads up to `room` messages that match, from the offset at which the group continues if it has read the queue before. Returns the
-    /// offset of the last scan, too.
+    /// Reads up to `room` messages that match, from the offset at which the group continues if it has read
+    /// the queue before. Returns the offset of the last scan, too.
     fn scan(&self, queue: &GroupQueue, known: Option<i64>, room: usize) -> (i64, Scan) {
         let store = &self.broker.state.store;
         // A client can commit any offset.
@@ -251,8 +253,8 @@ impl<'a> GroupPop<'a> {
         record
     }
 
-    /// Reads again after each message that arrives, and when a blocked queue is free, until one is delivered, `timeout` completes or the
-    /// broker closes.
+    /// Reads again after each message that arrives, and when a blocked queue is free, until one is delivered,
+    /// `timeout` completes or the broker closes.
     async fn wait(&self, timeout: impl Future) -> Result<PopResponse, RequestRefusal> {
         let store = &self.broker.state.store;
         let ordered = &self.broker.state.ordered_deliveries;

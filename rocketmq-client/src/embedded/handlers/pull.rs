@@ -147,7 +147,8 @@ impl QueuePull<'_> {
         PullResult { code, status, next_offset, scan }
     }
 
-    /// Reads again after each message that arrives, until one matches, `timeout` completes or the broker closes.
+    /// Reads again after each message that arrives, until one matches, `timeout` completes or the broker
+    /// closes.
     async fn wait(&self, mut offset: i64, timeout: impl Future) -> PullResult {
         let arrivals = self.broker.state.store.arrivals(self.queue);
         let mut timeout = pin!(timeout);

@@ -13,7 +13,8 @@ use crate::{
     },
 };
 
-/// Removes a message that is not due yet. Like a real broker, it responds with success whether it has the message or not.
+/// Removes a message that is not due yet. Like a real broker, it responds with success whether it has the
+/// message or not.
 pub(super) fn recall_message(
     broker: BrokerContext<'_>,
     request: &Command,

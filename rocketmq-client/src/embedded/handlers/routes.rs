@@ -71,8 +71,8 @@ pub(super) fn cluster_info(nodes: &[BrokerNode], stopped: &StoppedServers) -> Re
     success((), fastjson::to_json(&info))
 }
 
-/// Whether the client can read standard JSON. Name servers decide it by the client's version and by a field of the
-/// request.
+/// Whether the client can read standard JSON. Name servers decide it by the client's version and by a field
+/// of the request.
 fn reads_standard_json(request: &Command) -> bool {
     let standard_only =
         request.field("acceptStandardJsonOnly").is_some_and(|it| it.eq_ignore_ascii_case("true"));

@@ -156,7 +156,8 @@ fn stored_properties(header: &SendRequest<'_>) -> String {
     stored
 }
 
-/// Stores a message that is delivered at `due`. Returns its position among the delayed messages, as a real broker does.
+/// Stores a message that is delivered at `due`. Returns its position among the delayed messages, as a real
+/// broker does.
 pub(super) fn store_delayed(
     broker: BrokerContext<'_>,
     message: NewMessage,
@@ -167,8 +168,8 @@ pub(super) fn store_delayed(
     Ok(position)
 }
 
-/// Stores a message that is delivered when its transaction is committed. Returns its position among the half messages, as a
-/// real broker does.
+/// Stores a message that is delivered when its transaction is committed. Returns its position among the half
+/// messages, as a real broker does.
 fn store_half(broker: BrokerContext<'_>, message: NewMessage) -> Result<MessagePosition, RequestRefusal> {
     let producer_group = message.content.producer_group.clone();
     let immunity = message.content.property(properties::CHECK_IMMUNITY).and_then(|text| text.parse().ok());

@@ -22,7 +22,8 @@ use crate::{
     protocol::{consume::send_back::SendBack, operation::DecodeHeader},
 };
 
-/// Copies a message to the retry topic of its group after a delay, or to the dead letters if the request says so or it was the last attempt.
+/// Copies a message to the retry topic of its group after a delay, or to the dead letters if the request says
+/// so or it was the last attempt.
 pub(super) fn send_back(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let header = SendBack::decode(request)?;
     let Some((topic, message)) = broker.state.store.message_at(broker.index, header.log_offset) else {

@@ -100,8 +100,8 @@ impl Clients {
         Ok(changed_groups(&table, connection.0, changed))
     }
 
-    /// Removes a producer group from the connection, whichever client has registered it there, and a consumer group of a client. A client
-    /// is removed with its last group. An empty name stands for no group.
+    /// Removes a producer group from the connection, whichever client has registered it there, and a consumer
+    /// group of a client. A client is removed with its last group. An empty name stands for no group.
     #[must_use = "the members have to be notified"]
     pub(crate) fn unregister(
         &self,
@@ -149,7 +149,8 @@ impl Clients {
         clients.map(|((broker, remote), id, groups)| each(broker, remote, id, groups)).collect()
     }
 
-    /// The ids of the members of a consumer group at `broker`, sorted. An id on two connections is listed twice.
+    /// The ids of the members of a consumer group at `broker`, sorted. An id on two connections is listed
+    /// twice.
     pub(crate) fn consumers(&self, broker: usize, group: &str) -> Vec<String> {
         let member = |at: usize, _, id: &str, groups: &ClientGroups| {
             (at == broker && groups.consumers.contains_key(group)).then(|| id.to_owned())
@@ -226,8 +227,8 @@ fn forget_requester(table: &mut ConnectionTable, broker: usize, client_id: &str)
     }
 }
 
-/// Applies the subscriptions in a heartbeat to the whole `group`, as `ConsumerGroupInfo` does: other topics are removed, and only a higher
-/// version replaces a filter. Returns whether the topics have changed.
+/// Applies the subscriptions in a heartbeat to the whole `group`, as `ConsumerGroupInfo` does: other topics
+/// are removed, and only a higher version replaces a filter. Returns whether the topics have changed.
 fn subscribe(table: &mut ConnectionTable, broker: usize, group: &str, mut new: GroupInfo) -> bool {
     let connections = table.iter_mut().filter(|((at, _), _)| *at == broker);
     let clients = connections.flat_map(|(_, connection)| connection.clients.values_mut());

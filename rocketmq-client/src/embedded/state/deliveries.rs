@@ -15,7 +15,8 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The messages that consumer groups have received and not acked, and the offsets at which the groups continue.
+/// The messages that consumer groups have received and not acked, and the offsets at which the groups
+/// continue.
 #[derive(Debug, Default)]
 pub(crate) struct Deliveries {
     table: Mutex<DeliveryTable>,
@@ -86,8 +87,9 @@ impl Deliveries {
         Delivery { pop_time: table.last_pop_time, expires: Instant::now() + invisible, is_suspended: false }
     }
 
-    /// Adds the messages that `read` returns to a delivery. `read` gets the offset at which the group continues, if it
-    /// has read the queue before. It runs under the lock, so that no two deliveries have the same message.
+    /// Adds the messages that `read` returns to a delivery. `read` gets the offset at which the group
+    /// continues, if it has read the queue before. It runs under the lock, so that no two deliveries have the
+    /// same message.
     pub(crate) fn deliver(
         &self,
         queue: GroupQueue,
@@ -150,7 +152,8 @@ impl Deliveries {
             .collect()
     }
 
-    /// Removes a message whose delivery has expired by `now`. The group will not receive it from this queue again.
+    /// Removes a message whose delivery has expired by `now`. The group will not receive it from this queue
+    /// again.
     pub(crate) fn take_expired(&self, now: Instant) -> Option<(Arc<GroupQueue>, i64, Delivery)> {
         let mut table = self.lock();
         let first = table.expiries.first().filter(|(expires, ..)| *expires <= now)?.clone();

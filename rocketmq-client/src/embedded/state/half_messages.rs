@@ -56,7 +56,8 @@ impl HalfMessages {
         self.added.notify_one();
     }
 
-    /// Removes the message at `offset` in the queue of half messages of `broker`, if `matches` is true for it.
+    /// Removes the message at `offset` in the queue of half messages of `broker`, if `matches` is true for
+    /// it.
     pub(crate) fn take(
         &self,
         broker: usize,
@@ -68,7 +69,8 @@ impl HalfMessages {
         table.messages.remove(&(broker, offset))
     }
 
-    /// Returns a message about which a producer has to be asked at `now`. After the last check, it is discarded.
+    /// Returns a message about which a producer has to be asked at `now`. After the last check, it is
+    /// discarded.
     pub(crate) fn take_check(&self, now: Instant) -> Option<HalfMessage> {
         let mut table = self.table.lock();
         while table.checks.front().is_some_and(|(due, _)| *due <= now) {

@@ -20,8 +20,8 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The last batch of each queue that a consumer group reads in order. A queue is blocked while its batch has a message that is neither
-/// acked nor visible again.
+/// The last batch of each queue that a consumer group reads in order. A queue is blocked while its batch has
+/// a message that is neither acked nor visible again.
 #[derive(Debug, Default)]
 pub(crate) struct OrderedDeliveries {
     batches: Mutex<BTreeMap<GroupQueue, Batch>>,
@@ -46,8 +46,8 @@ struct OrderedMessage {
 }
 
 impl OrderedDeliveries {
-    /// Delivers the messages that `read` returns, with the number of earlier deliveries of each. `None` if the queue is blocked, unless it is
-    /// blocked by an earlier request with the same id.
+    /// Delivers the messages that `read` returns, with the number of earlier deliveries of each. `None` if
+    /// the queue is blocked, unless it is blocked by an earlier request with the same id.
     pub(crate) fn deliver(
         &self,
         queue: &GroupQueue,
@@ -82,8 +82,8 @@ impl OrderedDeliveries {
         Ok(Some((scan, counts)))
     }
 
-    /// Acks a message, and calls `commit` with the offset at which the group continues. Does nothing if the message belongs to another
-    /// delivery by now.
+    /// Acks a message, and calls `commit` with the offset at which the group continues. Does nothing if the
+    /// message belongs to another delivery by now.
     pub(crate) fn ack(
         &self,
         queue: &GroupQueue,

@@ -1,4 +1,5 @@
-//! Locks on queues, for consumers that keep the order of messages: only one client of a group reads a queue at a time.
+//! Locks on queues, for consumers that keep the order of messages: only one client of a group reads a queue
+//! at a time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -34,8 +35,8 @@ pub(crate) struct LockOwner {
 }
 
 impl QueueLocks {
-    /// Locks `queues` for `owner`, or renews its locks. Returns the queues that `owner` has now: all but those that
-    /// another client of the group has locked.
+    /// Locks `queues` for `owner`, or renews its locks. Returns the queues that `owner` has now: all but
+    /// those that another client of the group has locked.
     pub(crate) fn lock(&self, owner: &LockOwner, mut queues: Vec<QueueName>, now: Instant) -> Vec<QueueName> {
         let mut table = self.table();
         if table.len() + queues.len() > MAX_LOCKS {

@@ -42,7 +42,8 @@ impl ScheduledMessages {
         Some(first.remove())
     }
 
-    /// Removes the message at `offset` in the queue of delayed messages of `broker`, if it was not delivered yet.
+    /// Removes the message at `offset` in the queue of delayed messages of `broker`, if it was not delivered
+    /// yet.
     pub(crate) fn remove(&self, broker: usize, offset: i64) {
         self.messages.lock().retain(|(_, kept_by, kept_at), _| (*kept_by, *kept_at) != (broker, offset));
     }

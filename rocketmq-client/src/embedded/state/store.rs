@@ -180,8 +180,8 @@ impl Store {
         Some((first, times.next_back().unwrap_or(first)))
     }
 
-    /// The offset of the first message of a queue that was stored at `timestamp_ms` or later. Without such a message,
-    /// the offset of the next one to arrive.
+    /// The offset of the first message of a queue that was stored at `timestamp_ms` or later. Without such a
+    /// message, the offset of the next one to arrive.
     pub(crate) fn offset_at(&self, queue: QueueKey<'_>, timestamp_ms: i64) -> i64 {
         let contents = self.lock();
         let mut messages = contents.queue(queue);
@@ -213,8 +213,8 @@ impl Store {
         messages.find(|message| matches(&message.content)).map(|message| message.position.queue_offset)
     }
 
-    /// Notified of each message that arrives in a queue, or in any queue of the topic if the number is negative. The
-    /// queue must exist.
+    /// Notified of each message that arrives in a queue, or in any queue of the topic if the number is
+    /// negative. The queue must exist.
     pub(crate) fn arrivals(&self, queue: QueueKey<'_>) -> Arc<Notify> {
         let mut contents = self.lock();
         contents.topics.get_mut(queue.topic).map_or_else(Arc::default, |topic| topic.arrivals(queue))

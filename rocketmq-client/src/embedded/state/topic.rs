@@ -32,8 +32,8 @@ impl TopicName {
         Ok(Self(name.into()))
     }
 
-    /// The name of a topic that brokers create for a consumer group. It contains the name of the group, so it may be
-    /// longer than other names.
+    /// The name of a topic that brokers create for a consumer group. It contains the name of the group, so it
+    /// may be longer than other names.
     pub(crate) fn of_group(name: &str) -> Result<Self, RequestRefusal> {
         if name.len() > MAX_GROUP_TOPIC_BYTES || !name.chars().all(validate::is_name_character) {
             let remark = format!("{name} is not a valid retry or dead-letter topic");
@@ -42,7 +42,8 @@ impl TopicName {
         Ok(Self(name.into()))
     }
 
-    /// The topic that brokers keep delayed messages in until they are due (`TopicValidator.RMQ_SYS_SCHEDULE_TOPIC`).
+    /// The topic that brokers keep delayed messages in until they are due
+    /// (`TopicValidator.RMQ_SYS_SCHEDULE_TOPIC`).
     pub(crate) fn of_delayed() -> Self {
         Self("SCHEDULE_TOPIC_XXXX".into())
     }
@@ -79,8 +80,8 @@ pub(crate) struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// The settings of [`DEFAULT_TOPIC`]. Clients create a topic by sending to it only if the default topic has the
-    /// permission to be inherited.
+    /// The settings of [`DEFAULT_TOPIC`]. Clients create a topic by sending to it only if the default topic
+    /// has the permission to be inherited.
     pub(crate) const INHERITED: Self = Self { perm: READ_WRITE | PERM_INHERIT, ..Self::with_queues(8) };
 
     /// An ordinary topic with `queues` queues, readable and writable.
@@ -126,8 +127,8 @@ const READ_WRITE: i32 = TopicRoute::PERM_READ | TopicRoute::PERM_WRITE;
 const PERM_INHERIT: i32 = 1;
 /// A limit of the embedded broker: it bounds the length of a route.
 const MAX_QUEUES: i32 = 65_536;
-/// The topics that exist at every broker (`TopicValidator.SYSTEM_TOPIC_SET`), except those that the rules for topic
-/// names refuse already.
+/// The topics that exist at every broker (`TopicValidator.SYSTEM_TOPIC_SET`), except those that the rules for
+/// topic names refuse already.
 const SYSTEM_TOPICS: [&str; 4] = [DEFAULT_TOPIC, "BenchmarkTest", "RMQ_SYS_TRACE_TOPIC", "CHECKPOINT_TOPIC"];
 /// `TopicValidator.SYSTEM_TOPIC_PREFIX`.
 const SYSTEM_PREFIX: &str = "rmq_sys_";

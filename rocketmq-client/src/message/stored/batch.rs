@@ -20,7 +20,8 @@ pub(crate) struct BatchEntry {
 impl BatchEntry {
     /// The body's byte offset in an entry.
     pub(crate) const BODY_AT: usize = 20;
-    /// Brokers count the entries of a record in 16 bits (`INNER_NUM`). A small compressed body could have millions.
+    /// Brokers count the entries of a record in 16 bits (`INNER_NUM`). A small compressed body could have
+    /// millions.
     pub(crate) const MAX_COUNT: usize = i16::MAX as usize;
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, RecordError> {

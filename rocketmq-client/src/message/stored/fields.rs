@@ -55,7 +55,8 @@ pub(super) fn encoded_properties<'a>(record: &mut &'a [u8]) -> Result<&'a [u8], 
     counted(record, "the properties' length", length)
 }
 
-/// The text of properties. Brokers store those of a batch as their producer has encoded them, so they may not be UTF-8.
+/// The text of properties. Brokers store those of a batch as their producer has encoded them, so they may not
+/// be UTF-8.
 pub(crate) fn lossy_text(bytes: &[u8]) -> Cow<'_, str> {
     // The strict check is several times faster.
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
@@ -70,7 +71,8 @@ pub(crate) struct RecordPosition {
 }
 
 impl RecordPosition {
-    /// Reads the position from the bytes of a record. `None` if they are too few, or do not begin as a record.
+    /// Reads the position from the bytes of a record. `None` if they are too few, or do not begin as a
+    /// record.
     pub(crate) fn read(mut record: &[u8]) -> Option<Self> {
         let _length = record.try_get_u32().ok()?;
         let magic = record.try_get_u32().ok()?;

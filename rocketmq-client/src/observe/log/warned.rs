@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::runtime::sync::Mutex;
 
-/// The warnings so far, each with its subject. Subjects come and go, so all are forgotten beyond [`MAX_WARNINGS`].
+/// The warnings so far, each with its subject. Subjects come and go, so all are forgotten beyond
+/// [`MAX_WARNINGS`].
 #[derive(Debug, Default)]
 pub(super) struct WrittenWarnings(Mutex<BTreeSet<(&'static str, Box<str>)>>);
 

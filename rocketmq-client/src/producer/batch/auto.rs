@@ -1,8 +1,11 @@
 //! The path of `Producer::send` with `auto_batch`, called from `send/single.rs`.
 //!
-//! The caller adds its message to the topic's open batch and waits in a [`BatchSlot`], while a [`BatchTask`] sends the batch. Dropping the slot withdraws the message. If the message cannot be batched, or stays alone in its batch, the caller sends it without a task.
+//! The caller adds its message to the topic's open batch and waits in a [`BatchSlot`], while a [`BatchTask`]
+//! sends the batch. Dropping the slot withdraws the message. If the message cannot be batched, or stays alone
+//! in its batch, the caller sends it without a task.
 //!
-//! With thousands of callers, a message's cost is dominated by the memory that it touches. The common path therefore has a small future without a timer, and all other paths are boxed.
+//! With thousands of callers, a message's cost is dominated by the memory that it touches. The common path
+//! therefore has a small future without a timer, and all other paths are boxed.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 
@@ -86,7 +89,8 @@ impl<'p> AutoSend<'p> {
                 return result;
             }
         }
-        // The first or the second caller spawns the task, whichever gets here first. The first caller may still be yielding in `try_alone`.
+        // The first or the second caller spawns the task, whichever gets here first. The first caller may
+        // still be yielding in `try_alone`.
         if send.slot.number <= 1 && send.slot.batch.needs_task() {
             BatchTask::spawn(send.producer, &send.slot.batch, Span::current());
         }
@@ -95,7 +99,8 @@ impl<'p> AutoSend<'p> {
 }
 
 impl JoinedSend<'_> {
-    /// Sends a batch's first message without spawning a task. Returns `None` if other messages have joined, or too many of the topic's batches are in flight.
+    /// Sends a batch's first message without spawning a task. Returns `None` if other messages have joined,
+    /// or too many of the topic's batches are in flight.
     #[inline(never)]
     fn try_alone(&self) -> Pin<Box<impl Future<Output = Option<Result<SendReceipt, SendError>>>>> {
         Box::pin(async move {

@@ -1,8 +1,10 @@
-//! The task that sends one queue's submitted messages with sharding keys, one batch at a time to preserve their order.
+//! The task that sends one queue's submitted messages with sharding keys, one batch at a time to preserve
+//! their order.
 //!
 //! `submit` spawns a [`QueueTask`] when a queue gets its first batch. The task exits when no batch is left.
 //!
-//! All submitted messages have the same timeout. A batch therefore finishes before any message behind it expires, so waiting messages need no timers.
+//! All submitted messages have the same timeout. A batch therefore finishes before any message behind it
+//! expires, so waiting messages need no timers.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -24,7 +26,8 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends a queue's batches. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else fails the remaining messages.
+/// Sends a queue's batches. If the runtime shuts down, `Drop` respawns the task on another caller's runtime,
+/// or else fails the remaining messages.
 pub(crate) struct QueueTask {
     producer: Arc<ProducerState>,
     queue: MessageQueue,
@@ -53,7 +56,8 @@ impl QueueTask {
         self.has_ended = true;
     }
 
-    /// Sends messages in one request. If the broker rejects it, or the topic is known to accept only one key per request, sends one request per key, concurrently.
+    /// Sends messages in one request. If the broker rejects it, or the topic is known to accept only one key
+    /// per request, sends one request per key, concurrently.
     async fn send(&self, mut sending: Sending<'_>) {
         if sending.entries.iter().all(|it| it.key() == sending.entries[0].key()) {
             return self.send_one_key(sending).await;
@@ -72,7 +76,8 @@ impl QueueTask {
         join_all(sends).await;
     }
 
-    /// Sends one key's messages in one request. If the broker rejects it, sends them one by one until the first failure.
+    /// Sends one key's messages in one request. If the broker rejects it, sends them one by one until the
+    /// first failure.
     async fn send_one_key(&self, mut sending: Sending<'_>) {
         let end = sending.request().await;
         if !self.may_split(&end) {
@@ -84,13 +89,15 @@ impl QueueTask {
             let paused = end.result.as_ref().err().map(SendError::pausing_key);
             first.end(end);
             if let Some(paused) = paused {
-                // The remaining messages must not overtake the failed one. They have left the batch, so pausing the key has not failed them.
+                // The remaining messages must not overtake the failed one. They have left the batch, so
+                // pausing the key has not failed them.
                 sending.sender.fail_paused(sending.entries.drain(..).map(|entry| (entry, paused.clone())));
             }
         }
     }
 
-    /// Whether a broker rejected a request with several messages, so that smaller requests may succeed. Also remembers if the topic requires one key per request.
+    /// Whether a broker rejected a request with several messages, so that smaller requests may succeed. Also
+    /// remembers if the topic requires one key per request.
     fn may_split(&self, end: &BatchEnd) -> bool {
         let may_split = end.keys.len() > 1 && end.is_rejected() && !self.producer.member.is_stopped();
         if may_split && end.result.as_ref().is_err_and(|error| error.kind().requires_key() == Some(true)) {
@@ -106,7 +113,8 @@ impl QueueTask {
 
 impl Drop for QueueTask {
     fn drop(&mut self) {
-        // Only a panic or a runtime shutdown enters this loop. Without another runtime to move to, `finish` fails each remaining batch as interrupted.
+        // Only a panic or a runtime shutdown enters this loop. Without another runtime to move to, `finish`
+        // fails each remaining batch as interrupted.
         while !self.has_ended
             && let Some(batch) = self.producer.batcher.first_of(&self.queue)
         {

@@ -1,6 +1,9 @@
-//! Sends a batch's messages as one request, while each message keeps its own deadline. Called by the tasks in `ordered.rs` and `unordered.rs`.
+//! Sends a batch's messages as one request, while each message keeps its own deadline. Called by the tasks in
+//! `ordered.rs` and `unordered.rs`.
 //!
-//! The request uses the earliest deadline, so that no message is written too late. If it times out, the newer messages keep waiting for a late response. Once none can arrive, they are retried without the expired messages.
+//! The request uses the earliest deadline, so that no message is written too late. If it times out, the newer
+//! messages keep waiting for a late response. Once none can arrive, they are retried without the expired
+//! messages.
 
 use std::{collections::BTreeSet, future::pending, mem, pin::pin};
 
@@ -26,7 +29,8 @@ use crate::{
 };
 
 impl<'a> Sending<'a> {
-    /// Sends the messages together, and fails those that expire meanwhile. Returns the result for the remaining messages, which the caller delivers with `end`.
+    /// Sends the messages together, and fails those that expire meanwhile. Returns the result for the
+    /// remaining messages, which the caller delivers with `end`.
     pub(super) async fn request(&mut self) -> BatchEnd {
         let BatchSender { producer, batch, .. } = self.sender;
         let began = Instant::now();
@@ -91,7 +95,8 @@ impl<'a> Sending<'a> {
         let producer = self.sender.producer;
         let has_several_keys = self.entries.iter().any(|entry| entry.key() != self.entries[0].key());
         match error.smaller_batch() {
-            // Too large. `Sending::end` returns the messages to their batch, and the task resends them in parts of this size.
+            // Too large. `Sending::end` returns the messages to their batch, and the task resends them in
+            // parts of this size.
             Some(bytes) if self.entries.len() > 1 => {
                 producer.batcher.size_limit.lower(bytes, producer.member.group())
             }
@@ -101,7 +106,8 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Waits as long as a late response can arrive, and fails each message at its deadline. On return, `end` holds the result for the remaining messages.
+    /// Waits as long as a late response can arrive, and fails each message at its deadline. On return, `end`
+    /// holds the result for the remaining messages.
     async fn wait_for_confirmation(&mut self, error: SendError, end: &mut BatchEnd) {
         let transport = &self.sender.producer.client.transport;
         let mut confirmation = pin!(error.late_receipt());
@@ -133,7 +139,8 @@ impl<'a> Sending<'a> {
     }
 
     fn fail_unless(&mut self, end: &mut BatchEnd, stays: impl Fn(&BatchEntry) -> bool) {
-        // Also fail later messages with the same keys. Otherwise, resubmitting a failed message would store it after its successors.
+        // Also fail later messages with the same keys. Otherwise, resubmitting a failed message would store
+        // it after its successors.
         let failed = self.entries.iter().filter(|entry| !stays(entry));
         let keys = BTreeSet::from_iter(failed.filter_map(|it| it.message.sharding_key()).map(String::from));
         self.end_except(end, |entry| stays(entry) && !keys.contains(entry.key()));

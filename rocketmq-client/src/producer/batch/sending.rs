@@ -1,8 +1,11 @@
 //! Takes messages out of a batch, and delivers their outcomes to the waiting callers.
 //!
-//! The tasks in `ordered.rs` and `unordered.rs` call [`BatchSender::take`] to get a [`Sending`], make its request (`request.rs`), and pass the result to [`Sending::end`]. If a task is dropped in between, `Drop for Sending` requeues or fails the messages, so that no caller waits forever.
+//! The tasks in `ordered.rs` and `unordered.rs` call [`BatchSender::take`] to get a [`Sending`], make its
+//! request (`request.rs`), and pass the result to [`Sending::end`]. If a task is dropped in between,
+//! `Drop for Sending` requeues or fails the messages, so that no caller waits forever.
 //!
-//! A caller of `send` records its own metrics and span. For submitted messages, this module does that, and also releases their capacity.
+//! A caller of `send` records its own metrics and span. For submitted messages, this module does that, and
+//! also releases their capacity.
 
 use std::mem;
 
@@ -39,7 +42,8 @@ pub(super) struct BatchSender<'a> {
     pub(super) runtime: runtime::Id,
 }
 
-/// Messages that were taken out of a batch to be sent. Any that remain when this is dropped have an unknown outcome.
+/// Messages that were taken out of a batch to be sent. Any that remain when this is dropped have an unknown
+/// outcome.
 pub(super) struct Sending<'a> {
     pub(super) sender: BatchSender<'a>,
     pub(super) entries: Vec<BatchEntry>,
@@ -55,7 +59,8 @@ pub(crate) fn may_share(producer: &ProducerState, message: &Message) -> bool {
         && !producer.compressor.as_ref().is_some_and(|compressor| compressor.accepts(message))
 }
 
-/// Builds the spec and history of an individual send for `entry`. Its wait in the batch counts as admission time.
+/// Builds the spec and history of an individual send for `entry`. Its wait in the batch counts as admission
+/// time.
 pub(super) fn waited<'p>(
     producer: &'p ProducerState,
     entry: &BatchEntry,
@@ -76,7 +81,8 @@ fn interrupted(producer: &ProducerState, entry: &BatchEntry, kind: SendErrorKind
 }
 
 impl<'a> BatchSender<'a> {
-    /// Takes as many messages as fit the brokers' known size limit, usually all. Returns `None` if the batch is empty.
+    /// Takes as many messages as fit the brokers' known size limit, usually all. Returns `None` if the batch
+    /// is empty.
     ///
     /// Submitted messages are failed instead if the producer has stopped or they are about to expire.
     pub(super) fn take(self) -> Option<Sending<'a>> {
@@ -106,7 +112,8 @@ impl<'a> BatchSender<'a> {
         }
     }
 
-    /// Builds and logs the error for `entry` without sending it. The outcome is unknown if an earlier request was interrupted.
+    /// Builds and logs the error for `entry` without sending it. The outcome is unknown if an earlier request
+    /// was interrupted.
     fn error(self, entry: &BatchEntry, kind: SendErrorKind) -> SendError {
         if self.batch.was_interrupted(entry) {
             return interrupted(self.producer, entry, kind);
@@ -126,7 +133,8 @@ impl<'a> BatchSender<'a> {
         self.fail(entries, errors);
     }
 
-    /// Fails `entries`, and later messages with the same keys. The keys are paused before any caller sees the failure, so that the caller can resume them immediately.
+    /// Fails `entries`, and later messages with the same keys. The keys are paused before any caller sees the
+    /// failure, so that the caller can resume them immediately.
     fn fail(self, entries: Vec<BatchEntry>, errors: Vec<SendError>) {
         if entries.is_empty() {
             return;
@@ -171,7 +179,8 @@ impl<'a> BatchSender<'a> {
         self.batch.succeed(entries, end);
     }
 
-    /// Records metrics, spans and traces for stored submitted messages. Skips building receipts if only metrics are needed.
+    /// Records metrics, spans and traces for stored submitted messages. Skips building receipts if only
+    /// metrics are needed.
     fn observe(self, entries: &[BatchEntry], end: &BatchEnd) {
         let producer = self.producer;
         let now = Instant::now();
@@ -187,7 +196,8 @@ impl<'a> BatchSender<'a> {
 }
 
 impl Sending<'_> {
-    /// Delivers the request's outcome to each message. If the request was too large, the messages return to their batch instead, and its task resends them in smaller parts.
+    /// Delivers the request's outcome to each message. If the request was too large, the messages return to
+    /// their batch instead, and its task resends them in smaller parts.
     pub(super) fn end(mut self, end: BatchEnd) {
         let entries = mem::take(&mut self.entries);
         if end.is_too_large() {
@@ -231,7 +241,8 @@ impl Drop for Sending<'_> {
         keep_ids(&mut self.entries, &self.ids);
         let producer = self.sender.producer;
         if producer.settings.duplicates != Duplicates::Forbid && self.sender.next_runtime().is_some() {
-            // The task's `Drop` respawns it on that runtime, where it resends the messages as after a lost connection.
+            // The task's `Drop` respawns it on that runtime, where it resends the messages as after a lost
+            // connection.
             return self.sender.batch.put_back_interrupted(mem::take(&mut self.entries));
         }
         let errors =
@@ -245,7 +256,8 @@ pub(super) fn keep_ids(entries: &mut [BatchEntry], ids: &[UniqueKey]) {
     entries.iter_mut().zip(ids).for_each(|(entry, id)| entry.id = Some(Box::new(*id)));
 }
 
-/// Whether a message has so little time left that a request would probably time out and leave its outcome unknown.
+/// Whether a message has so little time left that a request would probably time out and leave its outcome
+/// unknown.
 fn is_late(entry: &BatchEntry, now: Instant) -> bool {
     let remaining = entry.deadline.remaining(now);
     !plan::is_worth_starting(remaining) && remaining <= entry.deadline.budget() / 10

@@ -1,9 +1,13 @@
-//! Explicit batches: `Producer::send_batch` sends a list in one request, and `Producer::send_batches` splits it into several. Both run in the caller's future, without a task.
+//! Explicit batches: `Producer::send_batch` sends a list in one request, and `Producer::send_batches` splits
+//! it into several. Both run in the caller's future, without a task.
 //!
 //! `send_batches` splits in two steps:
 //!
-//! 1. [`split`] validates the whole list and plans the requests, so that nothing is sent if a message is invalid.
-//! 2. A planned request is divided into parts if `before_send` has enlarged its messages, or if it exceeds the brokers' size limit. That limit is learned from refusals and shared by the whole producer, so concurrent sends can lower it at any time.
+//! 1. [`split`] validates the whole list and plans the requests, so that nothing is sent if a message is
+//!    invalid.
+//! 2. A planned request is divided into parts if `before_send` has enlarged its messages, or if it exceeds
+//!    the brokers' size limit. That limit is learned from refusals and shared by the whole producer, so
+//!    concurrent sends can lower it at any time.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -40,7 +44,9 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BatchLimits {
-    /// The maximum total size of a request's messages in bytes, including properties. Default 1 MiB. A larger message is sent in its own request. Requests also stay within the producer's `max_message_size`, and below any size that a broker has refused.
+    /// The maximum total size of a request's messages in bytes, including properties. Default 1 MiB. A larger
+    /// message is sent in its own request. Requests also stay within the producer's `max_message_size`, and
+    /// below any size that a broker has refused.
     pub max_bytes: usize,
     /// The maximum number of messages in a request. Default 1,000. 0 means 1.
     pub max_messages: usize,
@@ -79,15 +85,19 @@ pub struct SentBatch {
 }
 
 impl Producer {
-    /// Sends messages of one topic in as many sequential requests as `limits` require, and returns each request's outcome.
+    /// Sends messages of one topic in as many sequential requests as `limits` require, and returns each
+    /// request's outcome.
     ///
-    /// Each request contains as many messages as fit, in order, and selects its own queue. A failed request does not stop the later ones. If a broker refuses a request as too large, it is split and resent, and only the parts appear in the result.
+    /// Each request contains as many messages as fit, in order, and selects its own queue. A failed request
+    /// does not stop the later ones. If a broker refuses a request as too large, it is split and resent, and
+    /// only the parts appear in the result.
     ///
     /// Unless `options` sets a deadline, each request gets the producer's full `timeout`.
     ///
     /// # Errors
     ///
-    /// Fails without sending anything if a message is invalid or too large for a request. The error contains the message's index. Failures of individual requests are reported in [`SentBatch::result`].
+    /// Fails without sending anything if a message is invalid or too large for a request. The error contains
+    /// the message's index. Failures of individual requests are reported in [`SentBatch::result`].
     ///
     /// # Cancel safety
     ///
@@ -135,9 +145,11 @@ async fn send_batches(
     let mut sent = Vec::with_capacity(requests.len());
     for range in requests {
         let original = &messages[range.clone()];
-        // Run `before_send` once, however often the messages are resent. All parts share the span, but each reports its own metrics and traces.
+        // Run `before_send` once, however often the messages are resent. All parts share the span, but each
+        // reports its own metrics and traces.
         let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
-        // The plan did not allow for what `before_send` adds or for the brokers' size limit, so the request may need several parts. `start` is the first message without an outcome.
+        // The plan did not allow for what `before_send` adds or for the brokers' size limit, so the request
+        // may need several parts. `start` is the first message without an outcome.
         let mut start = 0;
         let mut max_bytes = limits.max_bytes.min(max_size);
         while start < original.len() {
@@ -150,7 +162,8 @@ async fn send_batches(
                 && let Err(error) = &result
                 && let Some(smaller) = error.smaller_batch()
             {
-                // The broker refused the part as too large and stored nothing. Resend from the same `start` without reporting a failure. The limit shrinks each time, so the loop terminates.
+                // The broker refused the part as too large and stored nothing. Resend from the same `start`
+                // without reporting a failure. The limit shrinks each time, so the loop terminates.
                 max_bytes = smaller;
                 span.in_scope(|| producer.batcher.size_limit.lower(smaller, producer.member.group()));
                 continue;
@@ -163,7 +176,8 @@ async fn send_batches(
     Ok(sent)
 }
 
-/// Counts the leading `messages` that fit into `max_bytes`. Returns at least 1, so that an oversized message is sent alone.
+/// Counts the leading `messages` that fit into `max_bytes`. Returns at least 1, so that an oversized message
+/// is sent alone.
 fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
     let mut bytes = 0;
     let mut count = 0;
@@ -177,7 +191,8 @@ fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
     count.max(1)
 }
 
-/// Validates `messages` and returns the index range of each request. Reserves `added_bytes` per message for the trace context.
+/// Validates `messages` and returns the index range of each request. Reserves `added_bytes` per message for
+/// the trace context.
 fn split(
     messages: &[Message],
     limits: BatchLimits,
@@ -220,7 +235,8 @@ pub(crate) async fn send_batch(
     result
 }
 
-/// Opens the send's span, and applies the trace context and `before_send`. Copies the messages only if they may be modified.
+/// Opens the send's span, and applies the trace context and `before_send`. Copies the messages only if they
+/// may be modified.
 fn prepare<'a>(
     producer: &'a ProducerState,
     messages: &'a [Message],
@@ -253,7 +269,8 @@ fn invalid_batch_error(
     History::new(&spec).error(&spec, SendErrorKind::InvalidMessage(error))
 }
 
-/// Encodes and sends one batch, with retries. Does not log a failure, since the caller may resend the messages in parts.
+/// Encodes and sends one batch, with retries. Does not log a failure, since the caller may resend the
+/// messages in parts.
 async fn deliver_batch(
     producer: &ProducerState,
     messages: &[Message],

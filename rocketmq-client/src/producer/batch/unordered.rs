@@ -31,7 +31,8 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else fails the remaining messages.
+/// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else
+/// fails the remaining messages.
 pub(crate) struct BatchTask {
     producer: Arc<ProducerState>,
     batch: Arc<Batch>,
@@ -94,7 +95,8 @@ impl BatchTask {
             return sending.end(end);
         }
         let now = Instant::now();
-        // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn messages, and those with too little time left, fail with the shared request's error.
+        // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn
+        // messages, and those with too little time left, fail with the shared request's error.
         sending.end_except(&mut end, |entry| {
             self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
         });

@@ -12,7 +12,8 @@ use crate::{
     producer::policy::plan::AttemptPlan,
 };
 
-/// A bounded list of a send's attempts, and their combined certainty: whether any broker may have stored the message.
+/// A bounded list of a send's attempts, and their combined certainty: whether any broker may have stored the
+/// message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempts {
     list: AttemptList,
@@ -23,12 +24,14 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Stands in for the attempts of a send whose task was dropped. Their details are lost, so the outcome is unknown.
+    /// Stands in for the attempts of a send whose task was dropped. Their details are lost, so the outcome is
+    /// unknown.
     pub(crate) const fn interrupted() -> Self {
         Self { list: AttemptList::Empty, count: 1, copies: 1, certainty: Some(Certainty::Unknown) }
     }
 
-    /// Adds a finished attempt. Beyond [`MAX_LISTED`] attempts, entries are dropped from the middle of the list.
+    /// Adds a finished attempt. Beyond [`MAX_LISTED`] attempts, entries are dropped from the middle of the
+    /// list.
     #[inline(always)]
     pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {
@@ -76,7 +79,8 @@ impl Attempts {
     }
 }
 
-/// Lists the attempts. Consecutive failures to connect to the same broker are shown as the last one and a count.
+/// Lists the attempts. Consecutive failures to connect to the same broker are shown as the last one and a
+/// count.
 impl fmt::Display for Attempts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "; attempts:";
@@ -251,7 +255,8 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Details of a timeout: whether the broker sent anything after the request was written, and how long the client was stalled.
+/// Details of a timeout: whether the broker sent anything after the request was written, and how long the
+/// client was stalled.
 struct TimeoutDetails<'a>(&'a TransportError);
 
 impl fmt::Display for TimeoutDetails<'_> {

@@ -21,10 +21,12 @@ use crate::{
 
 /// The error of a failed send. One pointer wide and cheap to clone.
 ///
-/// [`certainty`](Self::certainty) covers all attempts: `Unknown` if a broker may have stored the message, else
-/// `Refused` if a broker or a local limit refused it, else `NotSent`.
+/// [`certainty`](Self::certainty) covers all attempts: `Unknown` if a broker may have stored the message,
+/// else `Refused` if a broker or a local limit refused it, else `NotSent`.
 ///
-/// The `Display` output shows the time spent in each stage, and the message id if the message may have been stored. It also includes each attempt's cause, so `source` returns `None`. Use [`kind`](Self::kind) and [`attempts`](Self::attempts) to inspect the causes.
+/// The `Display` output shows the time spent in each stage, and the message id if the message may have been
+/// stored. It also includes each attempt's cause, so `source` returns `None`. Use [`kind`](Self::kind) and
+/// [`attempts`](Self::attempts) to inspect the causes.
 #[derive(Clone)]
 pub struct SendError(pub(super) Arc<SendReport>);
 
@@ -81,7 +83,9 @@ impl SendError {
         Arc::make_mut(&mut self.0).message = Some(Box::new(message));
     }
 
-    /// Returns the message if it was passed to [`Producer::submit`](crate::Producer::submit), so that you can resubmit it. It includes the changes made by [`before_send`](crate::ProducerBuilder::before_send). Returns `None` for all other send methods.
+    /// Returns the message if it was passed to [`Producer::submit`](crate::Producer::submit), so that you can
+    /// resubmit it. It includes the changes made by [`before_send`](crate::ProducerBuilder::before_send).
+    /// Returns `None` for all other send methods.
     #[must_use]
     pub fn message(&self) -> Option<&Message> {
         self.0.message.as_deref()
@@ -92,7 +96,8 @@ impl SendError {
         SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
     }
 
-    /// Returns a smaller batch size to try, if a broker refused this batch as too large and no broker can have stored it.
+    /// Returns a smaller batch size to try, if a broker refused this batch as too large and no broker can
+    /// have stored it.
     pub(crate) fn smaller_batch(&self) -> Option<usize> {
         let SendErrorKind::Answer { code, remark } = self.kind() else { return None };
         status::smaller_batch(*code, remark, self.0.bytes).filter(|_| self.certainty() == Certainty::Refused)
@@ -125,7 +130,8 @@ impl SendError {
         self.0.attempts.certainty().unwrap_or_else(|| self.0.kind.certainty())
     }
 
-    /// The attempts, in the order in which they finished. If there were more than sixteen, only the first eight and the last eight are listed.
+    /// The attempts, in the order in which they finished. If there were more than sixteen, only the first
+    /// eight and the last eight are listed.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.0.attempts.list()
@@ -136,7 +142,8 @@ impl SendError {
         self.0.attempts.is_abridged()
     }
 
-    /// The name servers that failed to return the topic's route, each with its error or the time spent waiting for it. Empty if a route was known.
+    /// The name servers that failed to return the topic's route, each with its error or the time spent
+    /// waiting for it. Empty if a route was known.
     #[must_use]
     pub fn name_servers(&self) -> &[PeerFailure] {
         match self.kind() {
@@ -169,7 +176,8 @@ impl SendError {
         &self.0.topic
     }
 
-    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts. If a broker stored the message, it can be looked up by this id.
+    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts. If a broker stored
+    /// the message, it can be looked up by this id.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.0.message_id.as_str()

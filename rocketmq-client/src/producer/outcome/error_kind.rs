@@ -52,7 +52,9 @@ pub enum SendErrorKind {
     /// The producer was shut down.
     #[error("the producer was shut down")]
     Closed,
-    /// An earlier [submitted](crate::Producer::submit) message with the same sharding key failed, and this message must not overtake it. Nothing was sent. Call [`Producer::resume_key`](crate::Producer::resume_key) to continue.
+    /// An earlier [submitted](crate::Producer::submit) message with the same sharding key failed, and this
+    /// message must not overtake it. Nothing was sent. Call
+    /// [`Producer::resume_key`](crate::Producer::resume_key) to continue.
     #[error("the sharding key is paused by the failure of {message_id}, until resume_key is called")]
     #[non_exhaustive]
     KeyPaused {
@@ -61,23 +63,31 @@ pub enum SendErrorKind {
         /// Whether a broker may have stored the earlier message.
         certainty: Certainty,
     },
-    /// The broker does not support a feature that the message needs, such as a time-based delay. The message was not sent to it.
+    /// The broker does not support a feature that the message needs, such as a time-based delay. The message
+    /// was not sent to it.
     #[error(transparent)]
     Unsupported(UnsupportedFeature),
-    /// The task that was sending the message was dropped because its runtime shut down. The producer can still be used on another runtime.
+    /// The task that was sending the message was dropped because its runtime shut down. The producer can
+    /// still be used on another runtime.
     #[error("the runtime that was sending the message shut down")]
     Interrupted,
-    /// This hedged attempt was cancelled because an earlier attempt finished first. Only attempts have this kind; no send fails with it. Unless the attempt's certainty is `NotSent`, the message may be stored twice.
+    /// This hedged attempt was cancelled because an earlier attempt finished first. Only attempts have this
+    /// kind; no send fails with it. Unless the attempt's certainty is `NotSent`, the message may be stored
+    /// twice.
     #[error("hedged attempt cancelled because an earlier attempt finished first")]
     Superseded,
 }
 
 impl SendErrorKind {
-    /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes, `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and `RMQ-C26` for [`Superseded`](Self::Superseded).
+    /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
+    /// also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes,
+    /// `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and
+    /// `RMQ-C26` for [`Superseded`](Self::Superseded).
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
-    /// The stable identifier of the kind. For a transport or route failure, this is the inner error's identifier.
+    /// The stable identifier of the kind. For a transport or route failure, this is the inner error's
+    /// identifier.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         Self::CODE_IDS[match self {
@@ -97,7 +107,9 @@ impl SendErrorKind {
         }]
     }
 
-    /// Interprets a proxy's message type error (`DefaultTopicMessageTypeValidator`): `Some(true)` if the topic requires the sharding key property, `Some(false)` if it forbids it, and `None` for any other failure.
+    /// Interprets a proxy's message type error (`DefaultTopicMessageTypeValidator`): `Some(true)` if the
+    /// topic requires the sharding key property, `Some(false)` if it forbids it, and `None` for any other
+    /// failure.
     pub(crate) fn requires_key(&self) -> Option<bool> {
         let Self::Answer { code: code::MESSAGE_ILLEGAL, remark } = self else { return None };
         let is_required = remark.contains("expected type is FIFO, but actual type is NORMAL");

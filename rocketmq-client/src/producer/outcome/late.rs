@@ -1,6 +1,7 @@
 //! Resolves a send's unknown outcome from responses that arrive after its deadline.
 //!
-//! The transport error of each timed-out attempt holds a handle that the connection's reader completes if the response still arrives. This module waits on those handles, and sends no requests.
+//! The transport error of each timed-out attempt holds a handle that the connection's reader completes if the
+//! response still arrives. This module waits on those handles, and sends no requests.
 
 use std::{
     future::{Future, poll_fn},
@@ -31,15 +32,16 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LateOutcome {
-    /// A broker has stored the message. If the outcome of several attempts was unknown, another broker may have stored
-    /// it as well.
+    /// A broker has stored the message. If the outcome of several attempts was unknown, another broker may
+    /// have stored it as well.
     Stored {
         /// How durably the message was stored. Every status means that it was stored.
         status: SendStatus,
         /// The location of the message.
         location: MessageLocation,
     },
-    /// No broker stored the message: every attempt with an unknown outcome turned out to be refused. The fields describe the last refusal.
+    /// No broker stored the message: every attempt with an unknown outcome turned out to be refused. The
+    /// fields describe the last refusal.
     Refused {
         /// The name of the broker, as an [`Excerpt`].
         broker: Arc<str>,
@@ -48,15 +50,19 @@ pub enum LateOutcome {
         /// An [`Excerpt`] of the broker's error text.
         remark: Arc<str>,
     },
-    /// The outcome remains unknown: a response is missing or inconclusive. Also returned if the outcome was never
-    /// unknown.
+    /// The outcome remains unknown: a response is missing or inconclusive. Also returned if the outcome was
+    /// never unknown.
     NotSettled,
 }
 
 impl SendError {
-    /// Waits up to `window`, counted from this call, for late responses to the attempts whose certainty is [`Certainty::Unknown`]. With [`Duration::MAX`], only the limits below apply.
+    /// Waits up to `window`, counted from this call, for late responses to the attempts whose certainty is
+    /// [`Certainty::Unknown`]. With [`Duration::MAX`], only the limits below apply.
     ///
-    /// A slow broker may respond after the send has timed out. The connection accepts such a response during the transport's `late_window` (60 s), or for `max_drain` after the connection was retired. The future completes early once no response can arrive: when the connection closes, at the latest when the client shuts down. The error caches a received response, so later calls return it too.
+    /// A slow broker may respond after the send has timed out. The connection accepts such a response during
+    /// the transport's `late_window` (60 s), or for `max_drain` after the connection was retired. The future
+    /// completes early once no response can arrive: when the connection closes, at the latest when the client
+    /// shuts down. The error caches a received response, so later calls return it too.
     ///
     /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) queries the brokers instead.
     ///
@@ -96,7 +102,8 @@ impl SendError {
         }
     }
 
-    /// Waits for the first late confirmation, and builds a receipt as if the send had waited for it. Returns `None` once no confirmation can arrive. Cancel safe.
+    /// Waits for the first late confirmation, and builds a receipt as if the send had waited for it. Returns
+    /// `None` once no confirmation can arrive. Cancel safe.
     pub(crate) async fn late_receipt(&self) -> Option<SendReceipt> {
         let mut receipts: FuturesUnordered<_> =
             (0..self.attempts().len()).map(|index| late_receipt(&self.0, index)).collect();
@@ -154,7 +161,8 @@ impl PendingOutcomes {
     }
 }
 
-/// Combines two outcomes: `Stored` if either is stored, `Refused` if both are refused, otherwise `NotSettled`.
+/// Combines two outcomes: `Stored` if either is stored, `Refused` if both are refused, otherwise
+/// `NotSettled`.
 fn combine(before: Option<LateOutcome>, outcome: LateOutcome) -> LateOutcome {
     match (before, outcome) {
         (None, outcome) => outcome,

@@ -24,7 +24,8 @@ impl MessageLocation {
         }
     }
 
-    /// Derives the location of message `index` from the location of its batch, whose offset message id is a comma-separated list with one id per message.
+    /// Derives the location of message `index` from the location of its batch, whose offset message id is a
+    /// comma-separated list with one id per message.
     #[inline]
     pub(crate) fn of_message(&self, index: usize) -> Self {
         let ids = &self.offset_message_id;
@@ -57,7 +58,8 @@ impl MessageLocation {
         self.queue_offset
     }
 
-    /// The id that the broker gave the message: its position in the broker's store, as an [`OffsetMessageId`](crate::OffsetMessageId).
+    /// The id that the broker gave the message: its position in the broker's store, as an
+    /// [`OffsetMessageId`](crate::OffsetMessageId).
     #[must_use]
     pub fn offset_message_id(&self) -> &str {
         &self.offset_message_id

@@ -90,7 +90,8 @@ impl SendReceipt {
         self.status
     }
 
-    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts. [`MessageId`](crate::MessageId) describes the format.
+    /// The client-generated message id: 32 hexadecimal digits, the same for all attempts.
+    /// [`MessageId`](crate::MessageId) describes the format.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.sent.message_id.as_str()
@@ -102,7 +103,8 @@ impl SendReceipt {
         &self.location
     }
 
-    /// The id that the broker gave the message: its position in the broker's store, as an [`OffsetMessageId`](crate::OffsetMessageId).
+    /// The id that the broker gave the message: its position in the broker's store, as an
+    /// [`OffsetMessageId`](crate::OffsetMessageId).
     #[must_use]
     pub fn offset_message_id(&self) -> &str {
         self.location.offset_message_id()
@@ -126,7 +128,8 @@ impl SendReceipt {
         self.location.queue_offset()
     }
 
-    /// The handle for [recalling](crate::Producer::recall) a delayed message before it is delivered. `None` if the message has no delay or uses a delay level, or if the broker is older than 5.3.2.
+    /// The handle for [recalling](crate::Producer::recall) a delayed message before it is delivered. `None`
+    /// if the message has no delay or uses a delay level, or if the broker is older than 5.3.2.
     #[must_use]
     pub fn recall_handle(&self) -> Option<&str> {
         self.extra.as_ref()?.recall_handle.as_deref()
@@ -140,7 +143,8 @@ impl SendReceipt {
         self.sent.may_have_duplicate
     }
 
-    /// The attempts, including failed ones. The confirmed attempt is listed last, even if hedged attempts started after it. If there were more than sixteen, only the first eight and the last eight are listed.
+    /// The attempts, including failed ones. The confirmed attempt is listed last, even if hedged attempts
+    /// started after it. If there were more than sixteen, only the first eight and the last eight are listed.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.sent.attempts.as_slice()
@@ -166,7 +170,8 @@ impl SendReceipt {
     }
 }
 
-/// The receipt for a one-way message. A socket has accepted its last byte; the broker may not have received it.
+/// The receipt for a one-way message. A socket has accepted its last byte; the broker may not have received
+/// it.
 #[derive(Clone, Debug)]
 pub struct OnewayReceipt {
     pub(crate) sent: ReceiptDetails,

@@ -2,7 +2,8 @@
 
 use super::retry::{Decision, RetryAfter};
 
-/// Charges each attempt when it starts, so that hedged attempts cannot exceed the limit together. An attempt that turns out not to count is refunded when it fails.
+/// Charges each attempt when it starts, so that hedged attempts cannot exceed the limit together. An attempt
+/// that turns out not to count is refunded when it fails.
 #[derive(Debug)]
 pub(crate) struct AttemptBudget {
     /// The limit that the application has set, or zero after a failure that is final.
@@ -23,7 +24,8 @@ impl AttemptBudget {
         self.spent += 1;
     }
 
-    /// Refunds a failed attempt unless it counts as a request. Failures that only waiting can fix (a restarting, throttling or busy broker) are refunded, so that the send can retry until its deadline.
+    /// Refunds a failed attempt unless it counts as a request. Failures that only waiting can fix (a
+    /// restarting, throttling or busy broker) are refunded, so that the send can retry until its deadline.
     pub(crate) fn settle(&mut self, decision: Decision) {
         let counts = match decision {
             Decision::Resend | Decision::GiveWay => false,

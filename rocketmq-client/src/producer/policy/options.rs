@@ -28,21 +28,24 @@ use crate::message::queue::MessageQueue;
 pub struct SendOptions {
     /// The deadline of the whole send. Default: the producer's `timeout`, counted from the start of the send.
     pub deadline: Option<RequestDeadline>,
-    /// The queue to send to. The send then never fails over to another broker. Default: the queue of the message's lite topic or sharding key, or else the next queue in round-robin order.
+    /// The queue to send to. The send then never fails over to another broker. Default: the queue of the
+    /// message's lite topic or sharding key, or else the next queue in round-robin order.
     pub queue: Option<MessageQueue>,
-    /// Whether the send may be retried or hedged while its outcome is unknown. Default: the producer's setting.
+    /// Whether the send may be retried or hedged while its outcome is unknown. Default: the producer's
+    /// setting.
     pub duplicates: Option<Duplicates>,
     /// The maximum number of requests. Default: the producer's setting.
     pub attempts: Option<NonZeroU32>,
-    /// How long an attempt may run before it is [hedged](crate::ProducerBuilder::attempt_timeout). Default: the producer's setting.
+    /// How long an attempt may run before it is [hedged](crate::ProducerBuilder::attempt_timeout). Default:
+    /// the producer's setting.
     pub attempt_timeout: Option<Duration>,
     /// What the send does if no broker accepts connections. Default: the producer's setting.
     pub when_unreachable: Option<WhenUnreachable>,
 }
 
 impl SendOptions {
-    /// Sets [`deadline`](Self::deadline), which covers the whole send. A deadline is a point in time, so create a
-    /// new one for each send.
+    /// Sets [`deadline`](Self::deadline), which covers the whole send. A deadline is a point in time, so
+    /// create a new one for each send.
     #[must_use]
     pub const fn with_deadline(mut self, deadline: RequestDeadline) -> Self {
         self.deadline = Some(deadline);

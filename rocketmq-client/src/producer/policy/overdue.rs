@@ -1,4 +1,5 @@
-//! Decides whether to wait for, withdraw or hedge a slow attempt. `send/live.rs` calls this pure function at intervals and acts on the verdict.
+//! Decides whether to wait for, withdraw or hedge a slow attempt. `send/live.rs` calls this pure function at
+//! intervals and acts on the verdict.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ impl Overdue {
             }
             Progress::Queued { patience, .. } => (Verdict::GiveWay, patience.saturating_sub(self.waited)),
             Progress::Started { alone, quiet } => {
-                // A hedged request would compete with a write in progress. After the write, give the broker time to respond.
+                // A hedged request would compete with a write in progress. After the write, give the broker
+                // time to respond.
                 let due_in = alone.saturating_sub(self.waited).max((alone / 4).saturating_sub(quiet));
                 (if self.has_faster_broker { Verdict::Hedge } else { Verdict::Wait(interval) }, due_in)
             }
@@ -67,7 +69,8 @@ impl Overdue {
     }
 }
 
-/// The time until the next review of an attempt that has `waited` this long. The interval grows with the wait, so the second half of any budget contains about a dozen reviews.
+/// The time until the next review of an attempt that has `waited` this long. The interval grows with the
+/// wait, so the second half of any budget contains about a dozen reviews.
 pub(crate) fn review_interval(waited: Duration) -> Duration {
     (waited / 16).max(Duration::from_millis(1))
 }

@@ -16,7 +16,8 @@ pub(crate) enum Alternative {
     Unavailable,
 }
 
-/// When an attempt may be withdrawn or hedged, counted from its start. If no other attempt is possible, both times equal the send's remaining time.
+/// When an attempt may be withdrawn or hedged, counted from its start. If no other attempt is possible, both
+/// times equal the send's remaining time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptPlan {
     start_within: Duration,
@@ -26,7 +27,9 @@ pub struct AttemptPlan {
 impl AttemptPlan {
     /// Plans an attempt that starts at `now`.
     ///
-    /// If another broker is available, an unwritten attempt may be withdrawn after half of the remaining time, and a written one may be hedged after two thirds. That leaves the other broker time to respond. `limit` caps both times. An attempt is never hedged if duplicates are forbidden.
+    /// If another broker is available, an unwritten attempt may be withdrawn after half of the remaining
+    /// time, and a written one may be hedged after two thirds. That leaves the other broker time to respond.
+    /// `limit` caps both times. An attempt is never hedged if duplicates are forbidden.
     #[inline]
     pub(crate) fn new(
         deadline: RequestDeadline,
@@ -48,13 +51,15 @@ impl AttemptPlan {
         }
     }
 
-    /// The time after which the attempt may be withdrawn in favour of another broker, if none of its bytes has been written. [`Duration::MAX`] means no limit.
+    /// The time after which the attempt may be withdrawn in favour of another broker, if none of its bytes
+    /// has been written. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn start_within(&self) -> Duration {
         self.start_within
     }
 
-    /// The time after which the attempt may be hedged. The attempt itself continues until the send's deadline. [`Duration::MAX`] means no limit.
+    /// The time after which the attempt may be hedged. The attempt itself continues until the send's
+    /// deadline. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn end_within(&self) -> Duration {
         self.end_within
@@ -71,9 +76,11 @@ pub(crate) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
     now + deadline.remaining(now).saturating_sub(MIN_REMAINING)
 }
 
-/// The time that must remain for a retry or a hedged request to start. With less, the request would probably time out with an unknown outcome.
+/// The time that must remain for a retry or a hedged request to start. With less, the request would probably
+/// time out with an unknown outcome.
 ///
-/// This must be at least the load shedding margin. Load shedding fails a request once only that margin is left, and `batch/request.rs` retries the batch's newer messages only if no more than this time remains.
+/// This must be at least the load shedding margin. Load shedding fails a request once only that margin is
+/// left, and `batch/request.rs` retries the batch's newer messages only if no more than this time remains.
 pub(crate) const MIN_REMAINING: Duration = load_shedding::MIN_MARGIN;
 /// Stands in for the remaining time of a send without a deadline, so that it can still be hedged.
 const SHARED_WITHOUT_DEADLINE: Duration = Duration::from_secs(3);

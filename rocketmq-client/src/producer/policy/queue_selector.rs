@@ -11,7 +11,9 @@ use crate::{
     protocol::java_hash::java_hash,
 };
 
-/// The algorithm that maps a [sharding key](crate::Message::with_sharding_key) to a queue. Each variant matches another client. All producers of a topic must use the same algorithm, or messages with the same key lose their order.
+/// The algorithm that maps a [sharding key](crate::Message::with_sharding_key) to a queue. Each variant
+/// matches another client. All producers of a topic must use the same algorithm, or messages with the same
+/// key lose their order.
 ///
 /// # Examples
 ///
@@ -28,17 +30,23 @@ pub enum QueueSelector {
     /// Java's `SelectMessageQueueByHash` with a `String`. The default.
     #[default]
     JavaString,
-    /// Java's `SelectMessageQueueByHash` with an `Integer`, a `Short` or a `Byte`. The key must be a decimal `i32`.
+    /// Java's `SelectMessageQueueByHash` with an `Integer`, a `Short` or a `Byte`. The key must be a decimal
+    /// `i32`.
     JavaInteger,
     /// Java's `SelectMessageQueueByHash` with a `Long`. The key must be a decimal `i64`.
     JavaLong,
     /// `NewHashQueueSelector` of Apache's Go client 2.1.2, on a 64-bit machine.
     ///
-    /// The Go client orders brokers as in the name server's response. Its order differs if several producers in one process share an instance name, as they do by default, and may differ with more than 12 brokers. This selector does not match it in those cases.
+    /// The Go client orders brokers as in the name server's response. Its order differs if several producers
+    /// in one process share an instance name, as they do by default, and may differ with more than 12
+    /// brokers. This selector does not match it in those cases.
     Go,
-    /// Go's `NewHashQueueSelector` since commit da20ee7 of 25 September 2023, which sorts the brokers by name. In `go.mod`, that is a version after `v2.1.2` with that date or a later one. With a single broker, this equals [`Go`](Self::Go).
+    /// Go's `NewHashQueueSelector` since commit da20ee7 of 25 September 2023, which sorts the brokers by
+    /// name. In `go.mod`, that is a version after `v2.1.2` with that date or a later one. With a single
+    /// broker, this equals [`Go`](Self::Go).
     GoSorted,
-    /// The jump consistent hash that Apache's proxy uses for ordered messages from gRPC producers. The key is their message group.
+    /// The jump consistent hash that Apache's proxy uses for ordered messages from gRPC producers. The key is
+    /// their message group.
     JumpHash,
 }
 
@@ -105,7 +113,8 @@ const fn long_hash(number: i64) -> i32 {
     i32::from_be_bytes([a, b, c, d]) ^ i32::from_be_bytes([e, f, g, h])
 }
 
-/// Lamping and Veach's jump consistent hash, which returns an index below `buckets`. The arithmetic matches Guava's `consistentHash`, which brokers use.
+/// Lamping and Veach's jump consistent hash, which returns an index below `buckets`. The arithmetic matches
+/// Guava's `consistentHash`, which brokers use.
 fn jump_hash(hash_code: i32, buckets: u64) -> i32 {
     let buckets = i32::try_from(buckets).unwrap_or(i32::MAX);
     let mut state = i64::from(hash_code).cast_unsigned();

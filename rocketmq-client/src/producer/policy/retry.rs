@@ -1,4 +1,5 @@
-//! The retry policy: classifies a failed attempt and calculates backoffs. `send/retries.rs` holds the state and does the waiting.
+//! The retry policy: classifies a failed attempt and calculates backoffs. `send/retries.rs` holds the state
+//! and does the waiting.
 
 use std::time::Duration;
 
@@ -12,23 +13,29 @@ use crate::{
     runtime::time::exponential,
 };
 
-/// Whether a send may be retried or hedged while the outcome of an attempt is unknown. If both attempts succeed, the message is stored twice.
+/// Whether a send may be retried or hedged while the outcome of an attempt is unknown. If both attempts
+/// succeed, the message is stored twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Duplicates {
-    /// The send may be retried or hedged, so the message is stored at least once. This is RocketMQ's usual behaviour.
+    /// The send may be retried or hedged, so the message is stored at least once. This is RocketMQ's usual
+    /// behaviour.
     #[default]
     Allow,
-    /// The message is stored at most once. Once a request's first byte has been written, the send is retried only if the broker has certainly not stored the message.
+    /// The message is stored at most once. Once a request's first byte has been written, the send is retried
+    /// only if the broker has certainly not stored the message.
     Forbid,
 }
 
-/// What a send does when every eligible broker refuses connections, or is still in backoff after a failed dial. The setting also applies to name servers while the send has no route.
+/// What a send does when every eligible broker refuses connections, or is still in backoff after a failed
+/// dial. The setting also applies to name servers while the send has no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WhenUnreachable {
     /// Redial with backoff until the deadline, so that the send survives a restart of the only broker.
     #[default]
     Wait,
-    /// Fail fast, so that a service can refuse work that it could not finish. The send still waits up to 400 ms for a route lookup in progress, because the brokers may have moved. Later sends redial after a backoff of at most the transport's [`max_backoff`](rocketmq_transport::TransportConfig::max_backoff).
+    /// Fail fast, so that a service can refuse work that it could not finish. The send still waits up to
+    /// 400 ms for a route lookup in progress, because the brokers may have moved. Later sends redial after a
+    /// backoff of at most the transport's [`max_backoff`](rocketmq_transport::TransportConfig::max_backoff).
     Fail,
 }
 
@@ -56,15 +63,18 @@ pub(crate) enum RetryAfter {
     Backoff(Duration),
     /// After a backoff that grows with each failed dial.
     FailedDial,
-    /// After the send's backoff. The broker is not responsible for the message, or a client-side limit was reached.
+    /// After the send's backoff. The broker is not responsible for the message, or a client-side limit was
+    /// reached.
     Overload,
     /// After the send's backoff. The broker is currently not accepting messages.
     Busy,
-    /// After the send's backoff, which also delays untried brokers: a hosted service has one quota for all of them.
+    /// After the send's backoff, which also delays untried brokers: a hosted service has one quota for all of
+    /// them.
     Throttled,
     /// Not within this send: the broker may have the message, and its connection is alive.
     Never,
-    /// Not within this send: the request cannot succeed until a certificate, a setting or the broker's version changes.
+    /// Not within this send: the request cannot succeed until a certificate, a setting or the broker's
+    /// version changes.
     PermanentFailure,
 }
 
@@ -81,7 +91,8 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         SendErrorKind::Superseded => Decision::Next(RetryAfter::Withdrawn),
         // Another broker may be newer.
         SendErrorKind::Unsupported(_) => Decision::Next(RetryAfter::PermanentFailure),
-        // After an unreadable response, the broker has the message, so a retry would store it twice. No attempt fails with the other kinds.
+        // After an unreadable response, the broker has the message, so a retry would store it twice. No
+        // attempt fails with the other kinds.
         SendErrorKind::UnreadableAnswer(_)
         | SendErrorKind::InvalidMessage(_)
         | SendErrorKind::DeadlineExpired
@@ -147,7 +158,8 @@ pub(crate) fn is_withdrawn(error: &TransportError) -> bool {
     }
 }
 
-/// Whether a handshake was closed by a peer that had accepted one before, as a load balancer does while its server restarts.
+/// Whether a handshake was closed by a peer that had accepted one before, as a load balancer does while its
+/// server restarts.
 fn is_restarting(error: &TransportError) -> bool {
     is_closed_handshake(error.kind()) && error.last_heard().is_some()
 }
@@ -157,7 +169,8 @@ fn is_closed_handshake(kind: &TransportErrorKind) -> bool {
         && kind.tls_error().is_some_and(|tls| tls.kind() == TlsErrorKind::Closed)
 }
 
-/// Whether `failure` suggests that the route is outdated: the broker was not reached, or it is not responsible.
+/// Whether `failure` suggests that the route is outdated: the broker was not reached, or it is not
+/// responsible.
 pub(crate) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
     match failure {
         SendErrorKind::Transport(error) => matches!(
@@ -193,14 +206,16 @@ impl RetryPauses {
         exponential(self.min_dial, nth).min(self.max_dial)
     }
 
-    /// The backoff after the `nth` refusal by an overloaded broker (from 1). It doubles each time, and jitter shortens it by up to half.
+    /// The backoff after the `nth` refusal by an overloaded broker (from 1). It doubles each time, and jitter
+    /// shortens it by up to half.
     pub(crate) fn after_overload(&self, nth: u32) -> Duration {
         let longest = exponential(MIN_OVERLOAD_PAUSE, nth).min(MAX_OVERLOAD_PAUSE);
         with_jitter(longest)
     }
 }
 
-/// The maximum backoff after a refusal for a send with this `budget`, with jitter. Later messages with the same key wait behind the send, so it must not sleep through most of their time.
+/// The maximum backoff after a refusal for a send with this `budget`, with jitter. Later messages with the
+/// same key wait behind the send, so it must not sleep through most of their time.
 pub(crate) fn max_pause(budget: Duration) -> Duration {
     with_jitter((budget / 5).max(Duration::from_secs(1)))
 }

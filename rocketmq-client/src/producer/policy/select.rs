@@ -98,13 +98,15 @@ impl TriedBrokers {
         })
     }
 
-    /// Picks a queue for a send that has taken `turn`. `None` if no broker may be used any more. The order is:
+    /// Picks a queue for a send that has taken `turn`. `None` if no broker may be used any more. The order
+    /// is:
     ///
     /// 1. untried brokers, by health, starting with the broker for `turn`;
     /// 2. tried brokers that may be retried, by the end of their backoff;
     /// 3. unreachable brokers, in the same order.
     ///
-    /// All attempts of a send share its turn. If each took its own, every send could begin with a broker that is down.
+    /// All attempts of a send share its turn. If each took its own, every send could begin with a broker that
+    /// is down.
     pub(crate) fn pick(&self, route: &PublishRoute, turn: u64, health: &RouteHealth) -> Option<Pick> {
         self.pick_among(route, turn, health, |_| true)
     }
@@ -144,8 +146,8 @@ impl TriedBrokers {
         })
     }
 
-    /// Whether a broker other than the one at `index` could be used after it. An unreachable broker is an alternative
-    /// only to another unreachable one.
+    /// Whether a broker other than the one at `index` could be used after it. An unreachable broker is an
+    /// alternative only to another unreachable one.
     fn alternative(
         &self,
         route: &PublishRoute,
@@ -186,7 +188,8 @@ impl TriedBroker {
     }
 }
 
-/// The indexes of `count` brokers: `first`, then the others, rotated by one position per `round`. This spreads the messages that one broker cannot take over all the others.
+/// The indexes of `count` brokers: `first`, then the others, rotated by one position per `round`. This
+/// spreads the messages that one broker cannot take over all the others.
 fn rotation(count: usize, first: usize, round: u64) -> impl Iterator<Item = usize> {
     let others = count - 1;
     let start = usize::try_from(round % others.max(1) as u64).unwrap_or(0);
@@ -194,7 +197,8 @@ fn rotation(count: usize, first: usize, round: u64) -> impl Iterator<Item = usiz
     iter::once(0).chain(others).map(move |offset| (first + offset) % count)
 }
 
-/// The minimum wait for a transport backoff. Its remaining time may be zero, and the send would then spin until the clock advances.
+/// The minimum wait for a transport backoff. Its remaining time may be zero, and the send would then spin
+/// until the clock advances.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

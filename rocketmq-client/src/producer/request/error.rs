@@ -16,10 +16,12 @@ use crate::{
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No broker confirmed the request, and no reply arrived. [`SendError::certainty`] says whether a broker may have stored the request anyway.
+    /// No broker confirmed the request, and no reply arrived. [`SendError::certainty`] says whether a broker
+    /// may have stored the request anyway.
     #[error(transparent)]
     Send(#[from] SendError),
-    /// A broker stored the request, but no reply arrived before the deadline or the producer's shutdown. A consumer may have processed the request.
+    /// A broker stored the request, but no reply arrived before the deadline or the producer's shutdown. A
+    /// consumer may have processed the request.
     #[error("{} {}", Self::CODE_IDS[0], .0)]
     NoReply(MissingReply),
     /// A reply arrived, but could not be decoded.
@@ -28,7 +30,8 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return the codes of [`SendErrorKind`](crate::SendErrorKind).
+    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
+    /// also return the codes of [`SendErrorKind`](crate::SendErrorKind).
     pub const CODE_IDS: [&'static str; 2] = ["RMQ-C13", "RMQ-C14"];
 
     /// The stable identifier of the failure, as in `docs/errors.md`.
@@ -78,7 +81,8 @@ impl MissingReply {
         Self(Arc::new(receipt))
     }
 
-    /// The receipt of the request. Its [`elapsed`](SendReceipt::elapsed) time includes the wait for the reply.
+    /// The receipt of the request. Its [`elapsed`](SendReceipt::elapsed) time includes the wait for the
+    /// reply.
     #[must_use]
     pub fn receipt(&self) -> &SendReceipt {
         &self.0

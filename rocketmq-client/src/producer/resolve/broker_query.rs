@@ -37,7 +37,8 @@ impl BrokerQuery {
         (BrokerAddress { name: name.clone(), peer: retry.peer().clone() }, outcome)
     }
 
-    /// Finds the message among `records`, which may include other messages because the broker indexes only key hashes.
+    /// Finds the message among `records`, which may include other messages because the broker indexes only
+    /// key hashes.
     fn select(&self, records: StoredRecords) -> Result<Option<StoredCopy>, OperationError> {
         let mut unreadable = None;
         for record in records {

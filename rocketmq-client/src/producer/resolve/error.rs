@@ -10,9 +10,11 @@ use crate::{
     message::MessageError,
 };
 
-/// The error of [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): it is still unknown whether the message was stored. One pointer wide and cheap to clone.
+/// The error of [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): it is still unknown whether
+/// the message was stored. One pointer wide and cheap to clone.
 ///
-/// The `Display` output includes each broker's failure, so `source` returns `None`. Use [`kind`](Self::kind) to inspect the failures.
+/// The `Display` output includes each broker's failure, so `source` returns `None`. Use [`kind`](Self::kind)
+/// to inspect the failures.
 #[derive(Clone)]
 pub struct ResolveError(Arc<ResolveReport>);
 
@@ -134,14 +136,15 @@ pub enum ResolveErrorKind {
     /// The message id is blank. No broker was asked.
     #[error("the message id is blank")]
     BlankMessageId,
-    /// The outcome of the send is known: see [`SendError::certainty`](crate::SendError::certainty). No broker was
-    /// asked.
+    /// The outcome of the send is known: see [`SendError::certainty`](crate::SendError::certainty). No broker
+    /// was asked.
     #[error("no attempt has an unknown outcome")]
     NotUnknown,
     /// The budget was used up before a broker could be asked.
     #[error("deadline expired")]
     DeadlineExpired {
-        /// The name servers that had not returned a route, each with its error or the time spent waiting for it.
+        /// The name servers that had not returned a route, each with its error or the time spent waiting for
+        /// it.
         name_servers: Vec<PeerFailure>,
     },
     /// No route for the topic was found, so the brokers are unknown.
@@ -161,7 +164,8 @@ pub enum ResolveErrorKind {
 }
 
 impl ResolveErrorKind {
-    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can also return the codes of a send.
+    /// The error codes specific to this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
+    /// also return the codes of a send.
     pub const CODE_IDS: [&'static str; 2] = ["RMQ-C11", "RMQ-C12"];
 
     /// The stable identifier of the kind.

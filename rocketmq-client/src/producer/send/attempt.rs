@@ -1,6 +1,7 @@
 //! One attempt of a send: submitting its request to a connection, and recording the result.
 //!
-//! `execute.rs` calls `begin` and `submit`, awaits the response itself, and then calls `end`. If the send is cancelled in between, the `Drop` of [`BrokerWait`] records that.
+//! `execute.rs` calls `begin` and `submit`, awaits the response itself, and then calls `end`. If the send is
+//! cancelled in between, the `Drop` of [`BrokerWait`] records that.
 
 use std::time::Duration;
 
@@ -70,7 +71,8 @@ impl<'s> OpenAttempt<'s> {
         }
     }
 
-    /// Submits the request, and waits until a connection accepts it. During a slow dial, checks every [`ADDRESS_CHECK_INTERVAL`] whether the broker has moved.
+    /// Submits the request, and waits until a connection accepts it. During a slow dial, checks every
+    /// [`ADDRESS_CHECK_INTERVAL`] whether the broker has moved.
     pub(super) async fn submit(
         &self,
         spec: &'s SendSpec<'s>,
@@ -96,7 +98,8 @@ impl<'s> OpenAttempt<'s> {
                 let request = || Request { code: spec.code(), header: &header, body: payload.body(spec) };
                 let transport = &spec.producer.client.transport;
                 let peer = &self.wait.broker().peer;
-                // A proxy may refuse a sharding key, which would go unnoticed without a response. Such one-way messages are sent as ordinary requests.
+                // A proxy may refuse a sharding key, which would go unnoticed without a response. Such
+                // one-way messages are sent as ordinary requests.
                 if spec.kind == MessageKind::Oneway
                     && (spec.message.sharding_key().is_none() || !routing.seems_proxied())
                 {
@@ -123,7 +126,8 @@ impl<'s> OpenAttempt<'s> {
                 let decision = Some(Decision::Next(RetryAfter::FailedDial));
                 return Submitted::Ended(Exchange { decision, ..Exchange::failed(error) });
             }
-            // Rejoin the same dial. The request was admitted once, so it now waits for admission instead of being refused.
+            // Rejoin the same dial. The request was admitted once, so it now waits for admission instead of
+            // being refused.
             history.adopt(*error.stage_clock());
             admission = Admission::Wait;
         }
@@ -149,7 +153,8 @@ impl<'s> OpenAttempt<'s> {
         options
     }
 
-    /// Options for an ordinary request. The transport only reports it as overdue, and the send decides whether to withdraw or hedge it.
+    /// Options for an ordinary request. The transport only reports it as overdue, and the send decides
+    /// whether to withdraw or hedge it.
     #[inline(always)]
     fn submit_options(&self, spec: &SendSpec<'_>, history: &History, admission: Admission) -> CallOptions {
         let mut options = self.call_options(spec, history, admission);
@@ -158,7 +163,8 @@ impl<'s> OpenAttempt<'s> {
             options.connect_within = ADDRESS_CHECK_INTERVAL.min(start_by - history.now());
         }
         let remaining = spec.deadline.remaining(self.wait.began());
-        // Load shedding may shorten the allowed wait later, so review the attempt after half of its time at the latest.
+        // Load shedding may shorten the allowed wait later, so review the attempt after half of its time at
+        // the latest.
         let review_after = self.plan.start_within().min(spec.patience(remaining)).min(remaining / 2);
         if spec.deadline.at().is_some() || self.alternative == Alternative::Available {
             options.overdue_at = Some(self.wait.began() + review_after);
@@ -166,7 +172,9 @@ impl<'s> OpenAttempt<'s> {
         options
     }
 
-    /// Adds the attempt to `history`, whose clock must be the one that the attempt started with. Returns the broker's confirmation, if any. `is_evidence` says whether the result affects the broker's health. Inlined to avoid copying the arguments.
+    /// Adds the attempt to `history`, whose clock must be the one that the attempt started with. Returns the
+    /// broker's confirmation, if any. `is_evidence` says whether the result affects the broker's health.
+    /// Inlined to avoid copying the arguments.
     #[inline(always)]
     pub(super) fn end(
         self,
@@ -198,7 +206,9 @@ impl<'s> OpenAttempt<'s> {
     }
 }
 
-/// Whether the connection needs a liveness check before an attempt. A load balancer may have silently dropped it, or may accept connections while no server is running. Either would lose the message or waste an attempt.
+/// Whether the connection needs a liveness check before an attempt. A load balancer may have silently dropped
+/// it, or may accept connections while no server is running. Either would lose the message or waste an
+/// attempt.
 #[inline]
 pub(super) fn is_connection_doubtful(
     spec: &SendSpec<'_>,
@@ -224,5 +234,7 @@ pub(super) async fn check_connection(spec: &SendSpec<'_>, peer: &Peer, history: 
 
 /// The timeout of a connection check. Probes of unhealthy brokers use the same value.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an attempt waits for a dial before it checks the route for a new broker address. A dial to an abandoned address can hang for the send's whole timeout. The request is certainly unsent at this point, so it can safely move or rejoin the dial.
+/// How long an attempt waits for a dial before it checks the route for a new broker address. A dial to an
+/// abandoned address can hang for the send's whole timeout. The request is certainly unsent at this point, so
+/// it can safely move or rejoin the dial.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,6 +1,7 @@
 //! The main loop of every send: makes attempts until one succeeds, and hedges an overdue attempt.
 //!
-//! Single sends and batches both call [`execute`]. All attempts, including hedged ones, run in that one future. Dropping it cancels them and releases the send's permits.
+//! Single sends and batches both call [`execute`]. All attempts, including hedged ones, run in that one
+//! future. Dropping it cancels them and releases the send's permits.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -73,7 +74,8 @@ pub(crate) async fn execute(
             if let Some(result) = response.until_overdue().await {
                 break 'attempt send.end_started(Exchange::read(spec, result));
             }
-            // The connection's timer has reported the attempt as overdue. Only now does the send need its own timer.
+            // The connection's timer has reported the attempt as overdue. Only now does the send need its own
+            // timer.
             boxed(send.hedge(response)).await
         };
         match flow {
@@ -107,7 +109,8 @@ struct Execution<'s> {
     routing: Routing<'s>,
     retries: &'s mut Retries,
     history: &'s mut History,
-    /// The attempt that `start` is submitting. It is stored here so that it can still be recorded if `hedge` cancels `start`.
+    /// The attempt that `start` is submitting. It is stored here so that it can still be recorded if `hedge`
+    /// cancels `start`.
     starting: Option<OpenAttempt<'s>>,
 }
 
@@ -140,7 +143,8 @@ impl<'s> Execution<'s> {
 
     /// Picks a broker, waits out its backoff, and submits a request to it. Fails if no attempt is allowed.
     ///
-    /// `decision` is the retry decision for the previous attempt, if one failed. `rival` is set for a hedged request, and describes the attempts in flight.
+    /// `decision` is the retry decision for the previous attempt, if one failed. `rival` is set for a hedged
+    /// request, and describes the attempts in flight.
     async fn start(
         &mut self,
         decision: Option<Decision>,
@@ -175,7 +179,9 @@ impl<'s> Execution<'s> {
         Ok(attempt.submit(spec, payload, routing, history).await)
     }
 
-    /// Waits for an overdue attempt, and hedges it if a review says so. Returns at the first confirmation, which cancels the other attempts, or when all have failed. Each attempt may run until the send's deadline.
+    /// Waits for an overdue attempt, and hedges it if a review says so. Returns at the first confirmation,
+    /// which cancels the other attempts, or when all have failed. Each attempt may run until the send's
+    /// deadline.
     async fn hedge(&mut self, overdue: PendingResponse<'s>) -> Flow {
         let mut live = LiveAttempts::new(self.spec);
         live.push(self.take_started(), *self.history.clock(), overdue);
@@ -242,7 +248,8 @@ impl<'s> Execution<'s> {
     fn end_all(&mut self, all: Vec<Ended<'s>>) -> Flow {
         let mut flow = None;
         if let Some(attempt) = self.starting.take() {
-            // A hedged attempt was still waiting for its connection. The transport keeps dialling for later requests.
+            // A hedged attempt was still waiting for its connection. The transport keeps dialling for later
+            // requests.
             let clock = StageClock::start(Stage::Connect, self.history.now());
             flow = Some(self.end(attempt, Exchange::superseded(clock, None, Certainty::NotSent)));
         }

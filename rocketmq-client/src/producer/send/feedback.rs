@@ -1,4 +1,5 @@
-//! Feeds each attempt's result into the state that sends share: broker latency, broker health, load shedding and the incident log. Each `OpenAttempt` owns one [`BrokerWait`] for this.
+//! Feeds each attempt's result into the state that sends share: broker latency, broker health, load shedding
+//! and the incident log. Each `OpenAttempt` owns one [`BrokerWait`] for this.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,9 +24,11 @@ use crate::{
     runtime::time::until,
 };
 
-/// Tracks an attempt while it waits for its broker. If the caller cancels the send, `Drop` records the missing response and requests a probe of the broker.
+/// Tracks an attempt while it waits for its broker. If the caller cancels the send, `Drop` records the
+/// missing response and requests a probe of the broker.
 ///
-/// A caller's own timeout may be shorter than all of the send's limits. Without the probe, a hung broker would then never be detected, and every message routed to it would fail.
+/// A caller's own timeout may be shorter than all of the send's limits. Without the probe, a hung broker
+/// would then never be detected, and every message routed to it would fail.
 pub(super) struct BrokerWait<'s> {
     spec: &'s SendSpec<'s>,
     latency: Arc<BrokerLatency>,
@@ -54,7 +57,8 @@ impl<'s> BrokerWait<'s> {
         self.latency.lock().record_waiting(self.began);
     }
 
-    /// Records the attempt's latency and returns its duration. `before` is the stage clock at the attempt's start.
+    /// Records the attempt's latency and returns its duration. `before` is the stage clock at the attempt's
+    /// start.
     #[inline(always)]
     pub(super) fn end(&mut self, exchange: &Exchange, before: &StageClock, now: Instant) -> Duration {
         self.has_ended = true;
@@ -75,7 +79,9 @@ impl<'s> BrokerWait<'s> {
         elapsed
     }
 
-    /// Spawns a task that records an abandoned attempt's latency when its `late` response arrives, waiting at most for the send's budget. Otherwise the broker would look fast, and would get the next hedged request too.
+    /// Spawns a task that records an abandoned attempt's latency when its `late` response arrives, waiting at
+    /// most for the send's budget. Otherwise the broker would look fast, and would get the next hedged
+    /// request too.
     pub(super) fn measure_late(&self, late: LateAnswer) {
         self.remind();
         let latency = Arc::clone(&self.latency);
@@ -106,7 +112,8 @@ impl<'s> BrokerWait<'s> {
             Ok(Some(_)) => Evidence::Responded,
             // A one-way message has no response.
             Ok(None) => return None,
-            // The request was queued behind a saturated but working connection, which is not the broker's fault.
+            // The request was queued behind a saturated but working connection, which is not the broker's
+            // fault.
             Err(_) if is_unwritten && (exchange.is_link_moving || was_heard) => {
                 return None;
             }
@@ -152,7 +159,8 @@ impl<'s> BrokerWait<'s> {
             (Some(SendErrorKind::Transport(error)), Some(Evidence::Unreachable | Evidence::Overtaken)) => {
                 Trouble::of(error)
             }
-            // A killed broker leaves the route immediately, so there may never be a failed dial to log. Log this failure, which explains a possible duplicate.
+            // A killed broker leaves the route immediately, so there may never be a failed dial to log. Log
+            // this failure, which explains a possible duplicate.
             (Some(SendErrorKind::Transport(error)), None) if is_cut_off(error) => Some(Trouble::Unreachable),
             // The attempt timed out because the client was stalled, which is not the broker's fault.
             (Some(SendErrorKind::Transport(error)), _) if error.client_stalled().is_some() => None,

@@ -1,6 +1,7 @@
 //! Records a send's attempts and timing, and builds its receipt or error.
 //!
-//! The caller of `execute` owns the [`History`]. Time is attributed to *stages*: the steps of a request, such as route lookup, connecting and writing.
+//! The caller of `execute` owns the [`History`]. Time is attributed to *stages*: the steps of a request, such
+//! as route lookup, connecting and writing.
 
 use std::{mem, num::NonZeroUsize};
 
@@ -22,7 +23,8 @@ use crate::{
     },
 };
 
-/// A send's finished attempts and its time per stage. Hedged attempts do not count time twice: each advances its own copy of the clock, and only the copy of the last attempt to finish is kept.
+/// A send's finished attempts and its time per stage. Hedged attempts do not count time twice: each advances
+/// its own copy of the clock, and only the copy of the last attempt to finish is kept.
 pub(crate) struct History {
     attempts: Attempts,
     clock: StageClock,

@@ -1,6 +1,7 @@
 //! The concurrent attempts of a hedged send.
 //!
-//! Once an attempt is overdue, `Execution::hedge` moves it here. It then waits for any attempt to finish, and periodically *reviews* the latest one: `policy/overdue.rs` decides whether to wait, withdraw or hedge.
+//! Once an attempt is overdue, `Execution::hedge` moves it here. It then waits for any attempt to finish, and
+//! periodically *reviews* the latest one: `policy/overdue.rs` decides whether to wait, withdraw or hedge.
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
@@ -20,7 +21,8 @@ use crate::{
     },
 };
 
-/// The attempts in flight, in starting order. Each is returned as an [`Ended`], so that none is missing from the receipt or the error.
+/// The attempts in flight, in starting order. Each is returned as an [`Ended`], so that none is missing from
+/// the receipt or the error.
 pub(super) struct LiveAttempts<'s> {
     spec: &'s SendSpec<'s>,
     attempts: Vec<Live<'s>>,
@@ -92,7 +94,8 @@ impl<'s> LiveAttempts<'s> {
         .await
     }
 
-    /// Decides whether to wait for, withdraw or hedge the latest attempt. `is_another_faster` returns whether a faster broker may be tried.
+    /// Decides whether to wait for, withdraw or hedge the latest attempt. `is_another_faster` returns whether
+    /// a faster broker may be tried.
     pub(super) fn review(&mut self, now: Instant, is_another_faster: impl FnOnce() -> bool) -> Step {
         let spec = self.spec;
         let Live { attempt, before, response, all_slow_at, gives_way } =
@@ -121,13 +124,15 @@ impl<'s> LiveAttempts<'s> {
         if !is_another_faster {
             *all_slow_at = Some(now);
         }
-        // Brokers that were slow together recover at about the same time. Allow this one a moment to catch up before hedging.
+        // Brokers that were slow together recover at about the same time. Allow this one a moment to catch up
+        // before hedging.
         let has_faster_broker = is_another_faster && all_slow_at.is_none_or(|at| now - at >= waited / 8);
         match (Overdue { progress, waited, has_faster_broker }).verdict() {
             Verdict::Wait(time) => Step::ReviewAt(now + time),
             verdict @ (Verdict::Withdraw | Verdict::GiveWay) => {
                 *gives_way = verdict == Verdict::GiveWay;
-                // `next` reports the withdrawal as a failure. If the writer wins the race, the attempt keeps running.
+                // `next` reports the withdrawal as a failure. If the writer wins the race, the attempt keeps
+                // running.
                 response.withdraw();
                 Step::ReviewAt(now + review_interval(waited))
             }
@@ -135,7 +140,9 @@ impl<'s> LiveAttempts<'s> {
         }
     }
 
-    /// Returns the finished attempts. If `first` was confirmed or the deadline has expired, all other attempts are stopped and included. A confirmed attempt comes last, since the receipt is built from the last attempt.
+    /// Returns the finished attempts. If `first` was confirmed or the deadline has expired, all other
+    /// attempts are stopped and included. A confirmed attempt comes last, since the receipt is built from the
+    /// last attempt.
     pub(super) async fn end_with(&mut self, first: Ended<'s>, now: Instant) -> Vec<Ended<'s>> {
         let is_final = first.exchange.outcome.is_ok() || self.spec.deadline.is_expired(now);
         let mut all = vec![first];

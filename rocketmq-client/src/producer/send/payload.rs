@@ -118,7 +118,8 @@ impl Payload {
         Ok(())
     }
 
-    /// Sets or removes the sharding key property. A proxy requires it for FIFO topics, and rejects it for NORMAL topics.
+    /// Sets or removes the sharding key property. A proxy requires it for FIFO topics, and rejects it for
+    /// NORMAL topics.
     pub(super) fn set_sharding_key(&mut self, key: Option<&str>) {
         let Some(encoded) = &mut self.properties else { return };
         let is_other = |entry: &&str| entry.split(properties::NAME_END).next() != Some(SHARDING_KEY);
@@ -161,5 +162,6 @@ impl Payload {
     }
 }
 
-/// The largest body, in bytes, that is compressed in the caller's task. A larger body would block the thread's other tasks for too long.
+/// The largest body, in bytes, that is compressed in the caller's task. A larger body would block the
+/// thread's other tasks for too long.
 const MAX_INLINE: usize = 16 << 10;

@@ -1,4 +1,5 @@
-//! Checks that a broker supports the features that a message uses. `attempt.rs` calls this before submitting a request. A plain message skips the check, and so never waits for the broker's version.
+//! Checks that a broker supports the features that a message uses. `attempt.rs` calls this before submitting
+//! a request. A plain message skips the check, and so never waits for the broker's version.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ fn has_newer_codec(payload: &Payload) -> bool {
     payload.compression().is_some_and(|format| format != CompressionFormat::Zlib)
 }
 
-/// Queries `broker`, and returns a missing feature that prevents the send. Features that the send can do without only cause a warning.
+/// Queries `broker`, and returns a missing feature that prevents the send. Features that the send can do
+/// without only cause a warning.
 pub(super) async fn lack(
     spec: &SendSpec<'_>,
     payload: &Payload,
@@ -51,7 +53,8 @@ pub(super) async fn lack(
     {
         return Ok(Some(lack));
     }
-    // No proxy up to 5.5.0 supports replies, so there is no version to compare with. Probe with an empty reply, which has no effect on any server.
+    // No proxy up to 5.5.0 supports replies, so there is no version to compare with. Probe with an empty
+    // reply, which has no effect on any server.
     if needs_proxy_for_replies(spec) {
         let reply = Request { code: code::SEND_REPLY_MESSAGE_V2, header: &(), body: Bytes::new() };
         let asked = client.transport.call(&broker.peer, reply, options.deadline.capped(PROXY_TIMEOUT)).await;

@@ -1,6 +1,7 @@
 //! The retry state of one send.
 //!
-//! `execute.rs` calls `decide` after each attempt, and `allow` and `back_off` before the next. `policy/retry.rs` classifies the failures.
+//! `execute.rs` calls `decide` after each attempt, and `allow` and `back_off` before the next.
+//! `policy/retry.rs` classifies the failures.
 
 use std::{mem, time::Duration};
 
@@ -21,11 +22,13 @@ use crate::producer::{
     },
 };
 
-/// What a send remembers about its failed attempts. Each retry consumes the attempt budget, follows a wait, or is allowed only once, so a send never spins.
+/// What a send remembers about its failed attempts. Each retry consumes the attempt budget, follows a wait,
+/// or is allowed only once, so a send never spins.
 pub(crate) struct Retries {
     budget: AttemptBudget,
     tried: TriedBrokers,
-    /// A single backoff for all busy, throttled and overloaded brokers, so that retries do not grow with the cluster's size.
+    /// A single backoff for all busy, throttled and overloaded brokers, so that retries do not grow with the
+    /// cluster's size.
     backoff: Option<Box<Backoff>>,
     /// Whether the message was resent because its broker was going away.
     has_reconnected: bool,
@@ -113,7 +116,9 @@ impl Retries {
         {
             let refusals = self.backoff.as_ref().map_or(1, |backoff| backoff.refusals + 1);
             let took = now - wait.began();
-            // A slow refusal means that the broker's request queue is full, and early retries would keep it full. Retrying an ordered send adds no load, since it takes the place of its queue's next request.
+            // A slow refusal means that the broker's request queue is full, and early retries would keep it
+            // full. Retrying an ordered send adds no load, since it takes the place of its queue's next
+            // request.
             let relief = if spec.is_ordered() { Duration::ZERO } else { 2 * took };
             let pause = spec.producer.settings.backoff.after_overload(refusals) + relief;
             let until = now + pause.min(max_pause(spec.deadline.budget()));
@@ -127,7 +132,8 @@ impl Retries {
         Some(decision)
     }
 
-    /// Prepares to retry the newer messages of a batch that timed out, and returns whether attempts are left. Call it only when no response is outstanding.
+    /// Prepares to retry the newer messages of a batch that timed out, and returns whether attempts are left.
+    /// Call it only when no response is outstanding.
     pub(crate) fn resume(&mut self) -> bool {
         self.tried.readmit();
         !self.is_exhausted()
@@ -164,7 +170,8 @@ impl Retries {
             }
             Decision::Next(_) if !self.is_exhausted() => routing.update(),
             Decision::Next(RetryAfter::FailedDial) => {
-                // The only permitted request was never sent. Allow another try if a new route arrives, since the broker may have moved.
+                // The only permitted request was never sent. Allow another try if a new route arrives, since
+                // the broker may have moved.
                 routing.replace(history).await?;
                 self.budget.refund();
             }
@@ -173,7 +180,8 @@ impl Retries {
         Ok(())
     }
 
-    /// Waits until `ready_at`, when the picked broker may be used. Returns `true` if a new route interrupted the wait. Fails if no time would be left for an attempt, or if the send must not wait.
+    /// Waits until `ready_at`, when the picked broker may be used. Returns `true` if a new route interrupted
+    /// the wait. Fails if no time would be left for an attempt, or if the send must not wait.
     pub(super) async fn back_off(
         &mut self,
         spec: &SendSpec<'_>,

@@ -1,6 +1,7 @@
 //! A send's view of its topic route: looks it up, picks brokers from it, and replaces it when it is outdated.
 //!
-//! The send holds a snapshot from the client's route cache. Lookups run in shared background tasks (`cluster/routes`), so the send can try another broker while the route is refreshed.
+//! The send holds a snapshot from the client's route cache. Lookups run in shared background tasks
+//! (`cluster/routes`), so the send can try another broker while the route is refreshed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -132,7 +133,8 @@ impl<'s> Routing<'s> {
         let health = health.with_lagging(latencies, now);
         tried.pick_among(route, *turn, &health, |index| {
             let Some(rival) = rival else { return true };
-            // A hedged request needs a different broker that is much faster and can respond in time. A broker without samples has zero latency, so it qualifies.
+            // A hedged request needs a different broker that is much faster and can respond in time. A broker
+            // without samples has zero latency, so it qualifies.
             let latency = latencies[index].lock().between(rival.began, now);
             !rival.brokers.contains(&latencies[index].broker)
                 && is_much_faster(latency, now - rival.began)
@@ -157,7 +159,8 @@ impl<'s> Routing<'s> {
         }
     }
 
-    /// Guesses whether the route leads to a proxy: brokers share an address, or use a name server's port. A proxy is also the name server, perhaps under another host name.
+    /// Guesses whether the route leads to a proxy: brokers share an address, or use a name server's port. A
+    /// proxy is also the name server, perhaps under another host name.
     #[cold]
     pub(super) fn seems_proxied(&self) -> bool {
         let name_servers = self.spec.producer.client.routes.name_servers().current();
@@ -191,7 +194,8 @@ impl<'s> Routing<'s> {
         }
     }
 
-    /// Waits briefly for the lookup in progress, and switches to its route. Without a new route, returns the last attempt's failure.
+    /// Waits briefly for the lookup in progress, and switches to its route. Without a new route, returns the
+    /// last attempt's failure.
     pub(super) async fn replace(&mut self, history: &mut History) -> Result<(), SendErrorKind> {
         if !self.is_suspect {
             return Err(history.last_failure());

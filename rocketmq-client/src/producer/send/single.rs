@@ -1,4 +1,5 @@
-//! The entry points for sending one message: plain, transactional or one-way. Each builds a [`SendSpec`] for `execute.rs`, unless `auto_batch` passes the message to `batch/auto.rs`.
+//! The entry points for sending one message: plain, transactional or one-way. Each builds a [`SendSpec`] for
+//! `execute.rs`, unless `auto_batch` passes the message to `batch/auto.rs`.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use crate::{
     },
 };
 
-/// Sends a message and waits until a broker has stored it. Inlined, so that the future can be created in place.
+/// Sends a message and waits until a broker has stored it. Inlined, so that the future can be created in
+/// place.
 #[inline]
 pub(crate) async fn send(
     producer: &Arc<ProducerState>,

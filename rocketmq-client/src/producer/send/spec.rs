@@ -86,7 +86,8 @@ impl<'p> SendSpec<'p> {
         }
     }
 
-    /// Whether a shutdown prevents the send from starting. Messages that the batcher has accepted are still sent.
+    /// Whether a shutdown prevents the send from starting. Messages that the batcher has accepted are still
+    /// sent.
     pub(super) fn is_shut_out(&self) -> bool {
         self.producer.member.is_closed() && self.in_progress.is_some()
     }
@@ -105,12 +106,14 @@ impl<'p> SendSpec<'p> {
         if is_costly && self.attempt_timeout == Duration::MAX { Duplicates::Forbid } else { self.duplicates }
     }
 
-    /// Returns `None` for an ordered send, which is exempt from load shedding: its failure would pause its keys.
+    /// Returns `None` for an ordered send, which is exempt from load shedding: its failure would pause its
+    /// keys.
     pub(super) fn load_shedding(&self) -> Option<&LoadShedding> {
         if self.is_ordered() { None } else { Some(&self.producer.load_shedding) }
     }
 
-    /// How long the send may stay in a wait queue before it gives way to newer sends, if it joined with this time `remaining`.
+    /// How long the send may stay in a wait queue before it gives way to newer sends, if it joined with this
+    /// time `remaining`.
     #[inline]
     pub(super) fn patience(&self, remaining: Duration) -> Duration {
         self.load_shedding().map_or(Duration::MAX, |it| it.patience(self.deadline.budget(), remaining))

@@ -1,6 +1,9 @@
 //! The shared state of one automatic batch, from its first message until all outcomes are delivered.
 //!
-//! Each message has two halves. The caller of `send` or `submit` waits in a [`BatchSlot`]. The sending task (`batch/unordered.rs` or `batch/ordered.rs`) takes out the [`BatchEntry`], sends it, and wakes the caller through [`Batch::succeed`] or [`Batch::end`]. A message therefore needs no task, channel or timer of its own.
+//! Each message has two halves. The caller of `send` or `submit` waits in a [`BatchSlot`]. The sending task
+//! (`batch/unordered.rs` or `batch/ordered.rs`) takes out the [`BatchEntry`], sends it, and wakes the caller
+//! through [`Batch::succeed`] or [`Batch::end`]. A message therefore needs no task, channel or timer of its
+//! own.
 //!
 //! Cancelling a `send` drops its slot, which withdraws the message.
 
@@ -31,7 +34,8 @@ use crate::{
 
 pub(crate) struct Batch {
     pub(crate) origin: Origin,
-    /// The deadlines that a joining message may have: the first message's deadline, plus or minus a tenth of its remaining time. `None` for a batch with sharding keys, which accepts any deadline.
+    /// The deadlines that a joining message may have: the first message's deadline, plus or minus a tenth of
+    /// its remaining time. `None` for a batch with sharding keys, which accepts any deadline.
     deadlines: Option<RangeInclusive<Option<Instant>>>,
     /// Counts the topic's batches in flight, so that a partly filled batch can wait while the link is busy.
     pub(crate) turns: Arc<Turns>,
@@ -40,7 +44,8 @@ pub(crate) struct Batch {
     pub(crate) is_due: Notify,
     /// Tells the task that all callers have cancelled their sends.
     pub(crate) is_abandoned: Notify,
-    /// The first successful request, and the numbers of its messages in ascending order. Callers build their own receipts from it, without taking the lock.
+    /// The first successful request, and the numbers of its messages in ascending order. Callers build their
+    /// own receipts from it, without taking the lock.
     stored: OnceLock<(BatchEnd, Vec<usize>)>,
 }
 
@@ -49,7 +54,8 @@ pub(crate) struct Batch {
 pub(crate) enum Origin {
     /// Through `send`. Dropping its future withdraws the message.
     Send,
-    /// Through `submit`. These batches are numbered in creation order, so that `flush` knows which to wait for.
+    /// Through `submit`. These batches are numbered in creation order, so that `flush` knows which to wait
+    /// for.
     Submit(u64),
 }
 
@@ -65,7 +71,8 @@ struct Gathered {
     has_task: bool,
     /// Whether the batch is closed to new messages.
     is_complete: bool,
-    /// The runtimes that submitted messages and can take over the task. A runtime is removed when it drops the task.
+    /// The runtimes that submitted messages and can take over the task. A runtime is removed when it drops
+    /// the task.
     runtimes: Vec<Handle>,
     /// Whether the task was dropped with a request in flight.
     was_interrupted: bool,
@@ -89,9 +96,11 @@ pub(crate) struct BatchEntry {
     pub(crate) deadline: RequestDeadline,
     /// Makes a shutdown wait for the message.
     _in_progress: TaskTrackerToken,
-    /// The tracing span of a submitted message. It is stored here because no caller's future holds it. `None` if the span is disabled.
+    /// The tracing span of a submitted message. It is stored here because no caller's future holds it. `None`
+    /// if the span is disabled.
     pub(crate) span: Option<Box<Span>>,
-    /// The message id, saved after a failed request so that a retry reuses it. Boxed to keep entries cheap to move.
+    /// The message id, saved after a failed request so that a retry reuses it. Boxed to keep entries cheap to
+    /// move.
     pub(crate) id: Option<Box<UniqueKey>>,
     /// An upper bound on the message's encoded size, in bytes.
     pub(crate) size: usize,
@@ -106,7 +115,8 @@ pub(crate) struct BatchEnd {
     pub(crate) keys: Vec<UniqueKey>,
     pub(crate) began: Instant,
     pub(crate) result: Result<SendReceipt, SendError>,
-    /// The position in the request of each remaining message. `None` until some messages are failed ahead of the others.
+    /// The position in the request of each remaining message. `None` until some messages are failed ahead of
+    /// the others.
     pub(crate) left: Option<Vec<usize>>,
 }
 
@@ -187,12 +197,14 @@ impl BatchEnd {
         receipt.attempts().iter().any(|attempt| attempt.certainty() == Some(Certainty::Refused))
     }
 
-    /// Whether a broker refused a request with several messages as too large. `Sending::request` has then already lowered the producer's size limit.
+    /// Whether a broker refused a request with several messages as too large. `Sending::request` has then
+    /// already lowered the producer's size limit.
     pub(crate) fn is_too_large(&self) -> bool {
         self.keys.len() > 1 && self.result.as_ref().is_err_and(|error| error.smaller_batch().is_some())
     }
 
-    /// Whether a broker rejected one of the messages, or their combination, and no broker can have stored the batch.
+    /// Whether a broker rejected one of the messages, or their combination, and no broker can have stored the
+    /// batch.
     pub(crate) fn is_rejected(&self) -> bool {
         let Err(error) = &self.result else { return false };
         let SendErrorKind::Answer { code, remark } = error.kind() else { return false };
@@ -226,7 +238,8 @@ impl Batch {
         BatchSlot { batch, number, began, deadline, bytes }
     }
 
-    /// Adds a message. If its deadline differs too much or it does not fit into `max_bytes`, [closes](Self::close) the batch and returns the message.
+    /// Adds a message. If its deadline differs too much or it does not fit into `max_bytes`,
+    /// [closes](Self::close) the batch and returns the message.
     #[inline(always)]
     pub(super) fn try_add(
         self: Arc<Self>,
@@ -281,7 +294,8 @@ impl Batch {
         mem::take(&mut gathered.entries)
     }
 
-    /// Like [`take`](Self::take), but takes only the leading messages that fit into `max_bytes`, and at least one.
+    /// Like [`take`](Self::take), but takes only the leading messages that fit into `max_bytes`, and at least
+    /// one.
     pub(crate) fn take_up_to(&self, max_bytes: usize) -> Vec<BatchEntry> {
         let mut gathered = self.gathered.lock();
         gathered.is_complete = true;
@@ -303,7 +317,8 @@ impl Batch {
         waiting.sort_by_key(|entry| entry.number);
     }
 
-    /// Takes the message if it is the only one that has joined, and the topic's in-flight limit allows another batch.
+    /// Takes the message if it is the only one that has joined, and the topic's in-flight limit allows
+    /// another batch.
     pub(crate) fn take_only(&self) -> Option<(BatchEntry, Turn)> {
         let mut gathered = self.gathered.lock();
         if gathered.slots.len() != 1 {
@@ -322,7 +337,8 @@ impl Batch {
         extracted
     }
 
-    /// Forgets the runtime `ended`, which has dropped the batch's task, and returns another submitter's runtime to take over.
+    /// Forgets the runtime `ended`, which has dropped the batch's task, and returns another submitter's
+    /// runtime to take over.
     pub(crate) fn next_runtime(&self, ended: runtime::Id) -> Option<Handle> {
         if thread::panicking() {
             // The task panicked, and would panic again on another runtime.
@@ -397,7 +413,8 @@ impl Gathered {
     /// Appends the message and returns its number.
     #[inline(always)]
     fn add(&mut self, entry: BatchEntry, origin: Origin) -> usize {
-        // Only submitted batches need their runtimes recorded: callers of `send` share a batch only within one runtime.
+        // Only submitted batches need their runtimes recorded: callers of `send` share a batch only within
+        // one runtime.
         if origin != Origin::Send
             && let Ok(runtime) = Handle::try_current()
             && self.runtimes.iter().all(|known| known.id() != runtime.id())
@@ -419,7 +436,8 @@ impl BatchSlot {
             Some(stored) => stored,
             None => {
                 let slot = &mut self.batch.gathered.lock().slots[self.number];
-                // Check `stored` again under the lock. `succeed` sets it before it takes the wakers, so no wake-up is missed.
+                // Check `stored` again under the lock. `succeed` sets it before it takes the wakers, so no
+                // wake-up is missed.
                 match (slot.outcome.take(), self.stored()) {
                     (Some(outcome), _) => return Poll::Ready(*outcome),
                     (None, Some(stored)) => stored,

@@ -1,8 +1,12 @@
 //! Gathers the messages of `send` and `submit` into batches.
 //!
-//! A message without a sharding key joins its topic's open batch, and each such batch has its own task (`batch/unordered.rs`). A message with a key joins the last batch of its queue, and one task per queue sends those batches in order (`batch/ordered.rs`). All unfinished messages of a key are in the same queue.
+//! A message without a sharding key joins its topic's open batch, and each such batch has its own task
+//! (`batch/unordered.rs`). A message with a key joins the last batch of its queue, and one task per queue
+//! sends those batches in order (`batch/ordered.rs`). All unfinished messages of a key are in the same queue.
 //!
-//! The [`Batcher`] only does the bookkeeping. Callers use its `join_*` methods and spawn the tasks. The tasks report back through `pause`, `finish` and `batch_finished`. The batcher's lock is always taken before a batch's lock.
+//! The [`Batcher`] only does the bookkeeping. Callers use its `join_*` methods and spawn the tasks. The tasks
+//! report back through `pause`, `finish` and `batch_finished`. The batcher's lock is always taken before a
+//! batch's lock.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -34,9 +38,15 @@ use crate::{
 
 /// The limits for automatic batching ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).
 ///
-/// Concurrent calls of [`Producer::send`](crate::Producer::send) for the same topic share a request and a queue. Unless [`max_delay`](Self::max_delay) is set, a message waits only while four batches of its topic are in flight, and for at most 20 ms. The wait counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
+/// Concurrent calls of [`Producer::send`](crate::Producer::send) for the same topic share a request and a
+/// queue. Unless [`max_delay`](Self::max_delay) is set, a message waits only while four batches of its topic
+/// are in flight, and for at most 20 ms. The wait counts as
+/// [`Stage::Admission`](rocketmq_transport::Stage::Admission).
 ///
-/// Each message has its own id, receipt, deadline and error. A broker stores a whole batch or nothing, so all messages that have not expired share the batch's outcome. If a send's future is dropped while its batch is still collecting messages, the message is not sent. After that, it is sent with the others, unless all their futures are dropped.
+/// Each message has its own id, receipt, deadline and error. A broker stores a whole batch or nothing, so all
+/// messages that have not expired share the batch's outcome. If a send's future is dropped while its batch is
+/// still collecting messages, the message is not sent. After that, it is sent with the others, unless all
+/// their futures are dropped.
 ///
 /// A message is sent in its own request if it:
 ///
@@ -45,9 +55,13 @@ use crate::{
 /// - goes to a retry topic;
 /// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
 ///
-/// [`Producer::submit`](crate::Producer::submit) uses the same limits, and also batches messages with sharding keys.
+/// [`Producer::submit`](crate::Producer::submit) uses the same limits, and also batches messages with
+/// sharding keys.
 ///
-/// Messages without keys share a batch only if their remaining times differ by at most a tenth. The request times out at the earliest of their deadlines. The other messages then wait for a late response, or are retried without the expired ones. If the broker rejects a batch, its messages are resent individually. A batch that exceeds the broker's `maxMessageSize` is split, and the producer makes later batches smaller.
+/// Messages without keys share a batch only if their remaining times differ by at most a tenth. The request
+/// times out at the earliest of their deadlines. The other messages then wait for a late response, or are
+/// retried without the expired ones. If the broker rejects a batch, its messages are resent individually. A
+/// batch that exceeds the broker's `maxMessageSize` is split, and the producer makes later batches smaller.
 ///
 /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
 ///
@@ -64,10 +78,11 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AutoBatch {
-    /// How long a batch waits for further messages after its first one. Default zero: only messages that are ready together
-    /// share a batch. Submitted messages wait for at most half of their `timeout`.
+    /// How long a batch waits for further messages after its first one. Default zero: only messages that are
+    /// ready together share a batch. Submitted messages wait for at most half of their `timeout`.
     pub max_delay: Duration,
-    /// The maximum size of a batch in bytes, including properties. Default 128 KiB. The producer's `max_message_size` also applies.
+    /// The maximum size of a batch in bytes, including properties. Default 128 KiB. The producer's
+    /// `max_message_size` also applies.
     pub max_bytes: usize,
     /// The maximum number of messages in a batch. Default 256, minimum 1.
     pub max_messages: usize,
@@ -107,7 +122,8 @@ pub(crate) struct Batcher {
     pub(crate) size_limit: SizeLimit,
     /// Enforces `max_submitted`, the memory limit for unfinished submitted messages.
     pub(crate) permits: SendPermits,
-    /// Limits the submitted batches without keys that are in flight, so that the transport's admission limits do not refuse them.
+    /// Limits the submitted batches without keys that are in flight, so that the transport's admission limits
+    /// do not refuse them.
     pub(crate) requests: Semaphore,
     /// Wakes waiting `submit` and `flush` calls when submitted messages or batches finish.
     pub(crate) finished: Notify,
@@ -153,7 +169,8 @@ struct TopicBatches {
 
 #[derive(Default)]
 struct QueueBatches {
-    /// At most two batches, so that a message waits for at most one request before its own. The first may be in flight.
+    /// At most two batches, so that a message waits for at most one request before its own. The first may be
+    /// in flight.
     batches: VecDeque<Arc<Batch>>,
     /// The wait queue of callers whose messages do not fit into those batches.
     line: WaitingLine,
@@ -186,7 +203,8 @@ pub(crate) enum NotJoined {
     Full(FullWindow),
 }
 
-/// A submitted message's slot, and whether the caller must spawn the task for its batch or queue. The error hands the message back.
+/// A submitted message's slot, and whether the caller must spawn the task for its batch or queue. The error
+/// hands the message back.
 pub(crate) type JoinResult = Result<(BatchSlot, bool), Box<(BatchEntry, NotJoined)>>;
 
 /// Messages that must not overtake a failed message, each with its `KeyPaused` error.
@@ -215,7 +233,8 @@ impl Batcher {
         self.limits.max_bytes.min(self.size_limit.get())
     }
 
-    /// Adds the message of a `send` to its topic's open batch. Starts a new batch if the message does not fit or comes from another `runtime`. Hands the message back if its topic is invalid.
+    /// Adds the message of a `send` to its topic's open batch. Starts a new batch if the message does not fit
+    /// or comes from another `runtime`. Hands the message back if its topic is invalid.
     #[inline(always)]
     pub(crate) fn join_sent(
         &self,
@@ -231,7 +250,8 @@ impl Batcher {
         Ok(self.join_open(topic, submitted, entry, Joining::Sent, Some(runtime)))
     }
 
-    /// Adds a submitted message without a key to a batch, if the link window has capacity and no other caller is ahead. `turns` holds the caller's places in the wait queues.
+    /// Adds a submitted message without a key to a batch, if the link window has capacity and no other caller
+    /// is ahead. `turns` holds the caller's places in the wait queues.
     #[inline(always)]
     pub(crate) fn join_unordered(
         &self,
@@ -292,7 +312,8 @@ impl Batcher {
         slot
     }
 
-    /// Adds a submitted message with a key to the batches of `queue`, if both the queue and the link window have capacity and no other caller is ahead.
+    /// Adds a submitted message with a key to the batches of `queue`, if both the queue and the link window
+    /// have capacity and no other caller is ahead.
     pub(crate) fn join_ordered(
         &self,
         queue: &MessageQueue,
@@ -349,7 +370,8 @@ impl Batcher {
         Ok((slot, needs_task))
     }
 
-    /// Adds a message to the batch `last`. If it does not fit, closes `last` and calls `begin` to start a new batch.
+    /// Adds a message to the batch `last`. If it does not fit, closes `last` and calls `begin` to start a new
+    /// batch.
     #[inline(always)]
     fn add(
         &self,
@@ -369,7 +391,8 @@ impl Batcher {
         slot
     }
 
-    /// Returns the first batch of `queue`. If there is none, removes the queue: its task must then exit, because the next message spawns a new task.
+    /// Returns the first batch of `queue`. If there is none, removes the queue: its task must then exit,
+    /// because the next message spawns a new task.
     pub(crate) fn first_of(&self, queue: &MessageQueue) -> Option<Arc<Batch>> {
         self.with_topic(queue.topic(), |topic| {
             let first = topic.ordered.get(queue)?.batches.front().cloned();
@@ -383,7 +406,8 @@ impl Batcher {
     /// The [next runtime](Batch::next_runtime) for the task of `queue`.
     pub(crate) fn next_runtime(&self, queue: &MessageQueue, ended: runtime::Id) -> Option<runtime::Handle> {
         self.with_topic(queue.topic(), |topic| {
-            // Visit every batch, so that each forgets the runtime. Otherwise two runtimes that have shut down could pass the task back and forth.
+            // Visit every batch, so that each forgets the runtime. Otherwise two runtimes that have shut down
+            // could pass the task back and forth.
             let mut next = None;
             for batch in &topic.ordered.get(queue)?.batches {
                 next = next.or(batch.next_runtime(ended));
@@ -392,7 +416,8 @@ impl Batcher {
         })
     }
 
-    /// Records that all messages of `batch` have their outcomes. If `queue` is given, `batch` must be its first batch, and is removed.
+    /// Records that all messages of `batch` have their outcomes. If `queue` is given, `batch` must be its
+    /// first batch, and is removed.
     pub(crate) fn batch_finished(&self, batch: &Batch, queue: Option<&MessageQueue>) {
         let Origin::Submit(number) = batch.origin else { return };
         if let Some(queue) = queue {
@@ -404,7 +429,8 @@ impl Batcher {
         self.finished.notify_waiters();
     }
 
-    /// Releases the capacity of finished submitted messages, and wakes waiting callers. `queue` is set if the messages have keys, and `stored` if their send succeeded.
+    /// Releases the capacity of finished submitted messages, and wakes waiting callers. `queue` is set if the
+    /// messages have keys, and `stored` if their send succeeded.
     pub(crate) fn finish(
         &self,
         queue: Option<&MessageQueue>,
@@ -429,7 +455,8 @@ impl Batcher {
         self.finished.notify_waiters();
     }
 
-    /// Closes the open batches of submitted messages, so that their tasks skip the delay. Returns the next batch number.
+    /// Closes the open batches of submitted messages, so that their tasks skip the delay. Returns the next
+    /// batch number.
     pub(crate) fn close_submitted(&self) -> u64 {
         let state = self.state.lock();
         let open = state.topics.by_name.values().filter_map(|topic| topic.submitted.batch.upgrade());
@@ -442,7 +469,9 @@ impl Batcher {
         self.state.lock().submitted.failure.get_or_insert_with(|| error.clone());
     }
 
-    /// Pauses the keys of `failed` messages, and removes those keys' later messages from the batches of `queue`. Both happen under one lock, so that no message slips through. The caller fails the returned messages.
+    /// Pauses the keys of `failed` messages, and removes those keys' later messages from the batches of
+    /// `queue`. Both happen under one lock, so that no message slips through. The caller fails the returned
+    /// messages.
     pub(crate) fn pause<'a>(
         &self,
         queue: &MessageQueue,
@@ -467,7 +496,8 @@ impl Batcher {
         })
     }
 
-    /// Sends the messages submitted so far without their delay, and waits until they have finished. Returns the first failure that no flush has reported yet. Cancel safe.
+    /// Sends the messages submitted so far without their delay, and waits until they have finished. Returns
+    /// the first failure that no flush has reported yet. Cancel safe.
     pub(crate) async fn flush(&self) -> Result<(), SendError> {
         let end = self.close_submitted();
         loop {
@@ -542,7 +572,8 @@ impl Submitted {
     }
 }
 
-/// The longest time for which a partly filled batch waits for the topic's batches in flight. This bounds the latency that a slow broker adds to other batches.
+/// The longest time for which a partly filled batch waits for the topic's batches in flight. This bounds the
+/// latency that a slow broker adds to other batches.
 pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
 /// The number of permits in [`Batcher::requests`].
 const MAX_SUBMITTED_REQUESTS: usize = 128;

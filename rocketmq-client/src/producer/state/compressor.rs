@@ -1,4 +1,5 @@
-//! Compresses large bodies on blocking threads, so that other tasks keep running. Called by `send/payload.rs`.
+//! Compresses large bodies on blocking threads, so that other tasks keep running. Called by
+//! `send/payload.rs`.
 
 use std::{num::NonZeroUsize, sync::Arc, thread::available_parallelism};
 

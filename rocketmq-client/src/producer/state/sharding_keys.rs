@@ -1,6 +1,7 @@
 //! Tracks one topic's sharding keys, to keep submitted messages in order.
 //!
-//! A key stays bound to one queue while it has unfinished messages, and is paused when one of them fails. The batcher accesses this state under its lock.
+//! A key stays bound to one queue while it has unfinished messages, and is paused when one of them fails. The
+//! batcher accesses this state under its lock.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,7 +15,8 @@ use crate::{
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
 };
 
-/// A sharding key that a failure has paused. [`Producer::submit`](crate::Producer::submit) refuses its messages until you call [`Producer::resume_key`](crate::Producer::resume_key).
+/// A sharding key that a failure has paused. [`Producer::submit`](crate::Producer::submit) refuses its
+/// messages until you call [`Producer::resume_key`](crate::Producer::resume_key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PausedKey {
@@ -42,7 +44,8 @@ impl ShardingKeys {
         self.paused.get(key).map(paused)
     }
 
-    /// Returns the error with which a new message is refused, if any. Once too many keys are paused, all keys are refused.
+    /// Returns the error with which a new message is refused, if any. Once too many keys are paused, all keys
+    /// are refused.
     pub(super) fn refusal(&self, key: &str) -> Option<SendErrorKind> {
         match self.pause_of(key) {
             // The key itself is not paused, so the error names the failed message of another key.
@@ -51,7 +54,8 @@ impl ShardingKeys {
         }
     }
 
-    /// Counts a message for `queue`. Returns false instead if its key has unfinished messages for another queue.
+    /// Counts a message for `queue`. Returns false instead if its key has unfinished messages for another
+    /// queue.
     pub(super) fn begin(&mut self, key: &str, queue: &MessageQueue) -> bool {
         match self.unfinished.get_mut(key) {
             Some((earlier, _)) if earlier != queue => return false,

@@ -1,4 +1,5 @@
-//! Counts a topic's batches in flight, so that a partly filled batch collects more messages while the link is busy.
+//! Counts a topic's batches in flight, so that a partly filled batch collects more messages while the link is
+//! busy.
 //!
 //! The sender of a batch holds a [`Turn`] during the send. Dropping it wakes the waiting batch tasks.
 

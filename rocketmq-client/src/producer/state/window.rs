@@ -1,8 +1,12 @@
-//! How `submit` waits for its send windows, which keep it from accepting more than the brokers can store within the timeout.
+//! How `submit` waits for its send windows, which keep it from accepting more than the brokers can store
+//! within the timeout.
 //!
-//! The *link window* (`cluster/send_window.rs`) limits all of a producer's submitted bytes. A queue with keyed messages has only one request in flight, so it may be far slower than the link. Its *queue window* allows one more batch behind that request.
+//! The *link window* (`cluster/send_window.rs`) limits all of a producer's submitted bytes. A queue with
+//! keyed messages has only one request in flight, so it may be far slower than the link. Its *queue window*
+//! allows one more batch behind that request.
 //!
-//! Each window has a wait queue, implemented as a fair async mutex. The caller that holds the guard (its *turn*) is first, and only that caller waits for capacity.
+//! Each window has a wait queue, implemented as a fair async mutex. The caller that holds the guard (its
+//! *turn*) is first, and only that caller waits for capacity.
 
 use std::pin::pin;
 
@@ -26,7 +30,9 @@ pub(crate) struct HeldTurns {
 }
 
 impl HeldTurns {
-    /// Waits until the caller is first in the wait queue of `window`, and returns `true`: the caller should try to join again. Returns `false` if it was first already, and so has to wait for capacity. Cancel safe.
+    /// Waits until the caller is first in the wait queue of `window`, and returns `true`: the caller should
+    /// try to join again. Returns `false` if it was first already, and so has to wait for capacity. Cancel
+    /// safe.
     pub(crate) async fn advance(&mut self, window: FullWindow) -> bool {
         let (held, line) = match window {
             FullWindow::Link(line) => (&mut self.link, line),

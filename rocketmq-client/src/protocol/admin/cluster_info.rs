@@ -31,7 +31,8 @@ impl Operation for ListBrokers {
     }
 }
 
-/// The body of the response (`ClusterInfo`). Name servers of every version write its number keys without quotes.
+/// The body of the response (`ClusterInfo`). Name servers of every version write its number keys without
+/// quotes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ClusterInfo {

@@ -13,7 +13,8 @@ use crate::protocol::{
     queue_map::{QueueMap, to_json_with_object_keys},
 };
 
-/// Asks for offsets (`GetConsumeStatsRequestHeader`). While the group has members, topics to which they do not subscribe are left out.
+/// Asks for offsets (`GetConsumeStatsRequestHeader`). While the group has members, topics to which they do
+/// not subscribe are left out.
 #[derive(Debug)]
 pub(crate) struct GetConsumeStats<'a> {
     pub(crate) group: &'a str,

@@ -28,8 +28,8 @@ pub(crate) struct QueryMessage<'a> {
 pub(crate) enum KeyKind {
     /// The field is set.
     Unique,
-    /// The field is left out. Brokers before 5.0 do not include it in the content whose signature they check, so they
-    /// reject a client that signs every field.
+    /// The field is left out. Brokers before 5.0 do not include it in the content whose signature they check,
+    /// so they reject a client that signs every field.
     Unspecified,
 }
 

@@ -100,8 +100,8 @@ impl RunningInfo {
     }
 }
 
-/// The property in which a member of this crate reports the last reset that it has followed since it took `queue`. The value is
-/// `<offset>,<age in ms>`. Other versions rely on both formats.
+/// The property in which a member of this crate reports the last reset that it has followed since it took
+/// `queue`. The value is `<offset>,<age in ms>`. Other versions rely on both formats.
 pub(crate) fn reset_key(queue: &QueueName) -> String {
     format!("reset:{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
 }
@@ -123,7 +123,8 @@ impl JsonBody for RunningInfo {
     }
 }
 
-/// A queue that the member owns (`ProcessQueueInfo`). "Cached" messages are fetched and not finished. Times are milliseconds since 1970.
+/// A queue that the member owns (`ProcessQueueInfo`). "Cached" messages are fetched and not finished. Times
+/// are milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct QueueProgress {
@@ -169,7 +170,8 @@ pub(crate) struct TopicRates {
     pub(crate) failed_in_last_hour: u64,
 }
 
-/// The response to `GET_CONSUMER_STATUS_FROM_CLIENT` (`GetConsumerStatusBody`): the offsets of the member's queues of one topic.
+/// The response to `GET_CONSUMER_STATUS_FROM_CLIENT` (`GetConsumerStatusBody`): the offsets of the member's
+/// queues of one topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct MemberOffsets {

@@ -12,8 +12,8 @@ use crate::protocol::{
 
 /// The header of an ack (`AckMessageRequestHeader`).
 ///
-/// A success does not prove that the ack was in time: brokers accept an expired handle, too, and deliver the message
-/// again.
+/// A success does not prove that the ack was in time: brokers accept an expired handle, too, and deliver the
+/// message again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AckMessage<'a> {
     pub(crate) group: Cow<'a, str>,

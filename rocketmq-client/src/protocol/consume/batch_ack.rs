@@ -45,7 +45,8 @@ pub(crate) struct QueueAcks {
     pub(crate) revive_queue: i32,
     #[serde(rename = "so", alias = "startOffset", deserialize_with = "number")]
     pub(crate) start_offset: i64,
-    /// The topic that the consumer reads, also for a message from a retry topic. A single ack names the retry topic.
+    /// The topic that the consumer reads, also for a message from a retry topic. A single ack names the retry
+    /// topic.
     #[serde(rename = "t", alias = "topic")]
     pub(crate) topic: String,
 }
@@ -65,7 +66,8 @@ impl BatchAck {
     ///
     /// # Errors
     ///
-    /// The offset of the handle is too far from its start offset, or before it. Such a message can only be acked alone.
+    /// The offset of the handle is too far from its start offset, or before it. Such a message can only be
+    /// acked alone.
     pub(crate) fn add(&mut self, group: &str, topic: &str, handle: &ReceiptHandle) -> Result<(), FieldError> {
         let Some(bit) = relative_offset(handle) else {
             let offset = handle.queue_offset.to_string();

@@ -53,5 +53,6 @@ pub(crate) struct ConsumerList {
 
 impl JsonBody for ConsumerList {}
 
-/// The start of the remark about an empty group, which brokers report as an error (`ConsumerManageProcessor`).
+/// The start of the remark about an empty group, which brokers report as an error
+/// (`ConsumerManageProcessor`).
 pub(crate) const NO_MEMBERS: &str = "no consumer for this group";

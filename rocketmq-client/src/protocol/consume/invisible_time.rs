@@ -40,7 +40,8 @@ impl Header for ChangeInvisibleTime<'_> {
 
 impl Operation for ChangeInvisibleTime<'_> {
     const CODE: Code = code::CHANGE_MESSAGE_INVISIBLETIME;
-    /// `None` if the message was acked before, which only ordered deliveries report. There is no new handle then.
+    /// `None` if the message was acked before, which only ordered deliveries report. There is no new handle
+    /// then.
     type Response = Result<Option<ChangedTime>, FieldError>;
 
     fn decode_response(response: &Command) -> Option<Self::Response> {
@@ -49,7 +50,8 @@ impl Operation for ChangeInvisibleTime<'_> {
     }
 }
 
-/// The header of the response (`ChangeInvisibleTimeResponseHeader`). The handle of the request is no longer valid.
+/// The header of the response (`ChangeInvisibleTimeResponseHeader`). The handle of the request is no longer
+/// valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChangedTime {
     pub(crate) pop_time: i64,

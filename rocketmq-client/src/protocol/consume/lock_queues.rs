@@ -22,7 +22,8 @@ pub(crate) struct LockQueues {
     pub(crate) only_this_broker: bool,
 }
 
-/// The body of the response to a lock request (`LockBatchResponseBody`): the queues that are locked for the client.
+/// The body of the response to a lock request (`LockBatchResponseBody`): the queues that are locked for the
+/// client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LockedQueues {
     #[serde(rename = "lockOKMQSet", default, deserialize_with = "null_as_default")]

@@ -31,8 +31,8 @@ pub(crate) struct PopRequest<'a> {
     pub(crate) invisible_ms: i64,
     /// How long the broker may hold the request while there is no message, in milliseconds.
     pub(crate) poll_ms: i64,
-    /// The time of the request by the client's clock, from which brokers measure `poll_ms`. With 0 they use their own
-    /// clock, so that a difference between the clocks does no harm.
+    /// The time of the request by the client's clock, from which brokers measure `poll_ms`. With 0 they use
+    /// their own clock, so that a difference between the clocks does no harm.
     pub(crate) born_ms: i64,
     pub(crate) start: StartPosition,
     /// The filter: tags separated by `||`, or `*` for every message.
@@ -157,8 +157,8 @@ pub(crate) struct PoppedMessage<'a> {
 }
 
 impl PopResponse {
-    /// The handle of each message (`MQClientAPIImpl.processPopResponse`). `messages` are those of this response in their
-    /// order, and `broker` is the name of the broker that sent it.
+    /// The handle of each message (`MQClientAPIImpl.processPopResponse`). `messages` are those of this
+    /// response in their order, and `broker` is the name of the broker that sent it.
     ///
     /// # Errors
     ///
@@ -185,7 +185,8 @@ impl PopResponse {
         messages.into_iter().map(handle).collect()
     }
 
-    /// The handle of the message with this index and offset in `queue`, whose first message has the offset `first`.
+    /// The handle of the message with this index and offset in `queue`, whose first message has the offset
+    /// `first`.
     fn handle_from_header(
         &self,
         broker: &Arc<str>,

@@ -24,8 +24,8 @@ pub(crate) struct PullRequest<'a> {
     /// The offset to read from.
     pub(crate) queue_offset: i64,
     pub(crate) max_messages: i32,
-    /// Says which of the fields below apply: [`COMMIT`](PullRequest::COMMIT), [`SUSPEND`](PullRequest::SUSPEND),
-    /// [`WITH_SUBSCRIPTION`](PullRequest::WITH_SUBSCRIPTION).
+    /// Says which of the fields below apply: [`COMMIT`](PullRequest::COMMIT),
+    /// [`SUSPEND`](PullRequest::SUSPEND), [`WITH_SUBSCRIPTION`](PullRequest::WITH_SUBSCRIPTION).
     pub(crate) sys_flag: i32,
     /// The offset that the group commits with this request.
     pub(crate) commit_offset: i64,

@@ -1,4 +1,5 @@
-//! Asking a broker which queues it would assign to a member, and how they are to be read. It changes nothing at the broker.
+//! Asking a broker which queues it would assign to a member, and how they are to be read. It changes nothing
+//! at the broker.
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};

@@ -92,7 +92,8 @@ impl fmt::Display for ReceiptHandle {
     }
 }
 
-/// Reads a handle. The error has an excerpt of the text. Fields after the eighth are ignored: proxies add one.
+/// Reads a handle. The error has an excerpt of the text. Fields after the eighth are ignored: proxies add
+/// one.
 impl FromStr for ReceiptHandle {
     type Err = FieldError;
 

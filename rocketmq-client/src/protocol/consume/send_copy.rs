@@ -4,7 +4,8 @@ use rocketmq_transport::{Code, Command, Fields, Header};
 
 use crate::protocol::{operation::Operation, produce::send::SendRequest};
 
-/// The header of a send with the field that brokers read for a retry topic (`SendMessageProcessor.handleRetryAndDLQ`).
+/// The header of a send with the field that brokers read for a retry topic
+/// (`SendMessageProcessor.handleRetryAndDLQ`).
 #[derive(Debug)]
 pub(crate) struct SendCopy<'a> {
     pub(crate) send: SendRequest<'a>,

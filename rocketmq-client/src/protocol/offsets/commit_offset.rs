@@ -50,7 +50,8 @@ impl Operation for CommitOffset<'_> {
     const CODE: Code = code::UPDATE_CONSUMER_OFFSET;
     type Response = OffsetResult;
 
-    /// A broker that is resetting the offsets of the group ignores commits. It then responds with success and a remark.
+    /// A broker that is resetting the offsets of the group ignores commits. It then responds with success and
+    /// a remark.
     fn decode_response(response: &Command) -> Option<OffsetResult> {
         let is_ignored = response.remark().is_some_and(|remark| !remark.is_empty());
         (response.code() == Code::SUCCESS && !is_ignored).then_some(Ok(None))

@@ -16,8 +16,8 @@ pub(crate) struct CommittedOffset<'a> {
     pub(crate) group: Cow<'a, str>,
     pub(crate) topic: Cow<'a, str>,
     pub(crate) queue_id: i32,
-    /// The response if the group has not committed an offset. Brokers before 5.0 ignore this and respond as for
-    /// [`Uncommitted::Zero`].
+    /// The response if the group has not committed an offset. Brokers before 5.0 ignore this and respond as
+    /// for [`Uncommitted::Zero`].
     pub(crate) otherwise: Uncommitted,
     /// The name of the broker, which proxies require.
     pub(crate) broker: Cow<'a, str>,

@@ -9,16 +9,17 @@ use crate::protocol::{
     operation::{DecodeHeader, Operation},
 };
 
-/// The header of four requests with the code `CODE`: the largest offset, the smallest offset, the offset at a time
-/// (`GetMaxOffsetRequestHeader`, `GetMinOffsetRequestHeader`, `SearchOffsetRequestHeader`), and the time of the first
-/// message (`GetEarliestMsgStoretimeRequestHeader`).
+/// The header of four requests with the code `CODE`: the largest offset, the smallest offset, the offset at a
+/// time (`GetMaxOffsetRequestHeader`, `GetMinOffsetRequestHeader`, `SearchOffsetRequestHeader`), and the time
+/// of the first message (`GetEarliestMsgStoretimeRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OffsetRequest<'a, const CODE: i32 = { code::GET_MAX_OFFSET.0 }> {
     pub(crate) topic: Cow<'a, str>,
     pub(crate) queue_id: i32,
     /// The time to search for, in milliseconds since the Unix epoch. Set for searches only.
     pub(crate) timestamp: Option<i64>,
-    /// Which of several messages stored at that time is meant: `LOWER` (the default) or `UPPER`. Set for searches only.
+    /// Which of several messages stored at that time is meant: `LOWER` (the default) or `UPPER`. Set for
+    /// searches only.
     pub(crate) boundary: Option<Cow<'a, str>>,
     /// The name of the broker, which proxies require.
     pub(crate) broker: Cow<'a, str>,

@@ -20,8 +20,8 @@ use crate::{
     },
 };
 
-/// The request of the operator (`ResetOffsetRequestHeader`). A broker with `useServerSideResetOffset` stores the offsets. Others only pass
-/// them on to the members.
+/// The request of the operator (`ResetOffsetRequestHeader`). A broker with `useServerSideResetOffset` stores
+/// the offsets. Others only pass them on to the members.
 #[derive(Debug)]
 pub(crate) struct RequestReset<'a> {
     pub(crate) group: &'a str,
@@ -86,7 +86,8 @@ pub(crate) enum ResetResponse {
     NoOffset,
 }
 
-/// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`, `ResetOffsetBody`).
+/// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`,
+/// `ResetOffsetBody`).
 #[derive(Debug)]
 pub(crate) struct ResetOffsets {
     pub(crate) group: String,

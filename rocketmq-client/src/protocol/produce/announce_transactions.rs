@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-/// The header of a half message without a broker and without a body. The proxy always refuses it, and no broker would store it.
+/// The header of a half message without a broker and without a body. The proxy always refuses it, and no
+/// broker would store it.
 #[derive(Debug)]
 pub(crate) struct AnnounceTransactions<'a> {
     pub(crate) group: Cow<'a, str>,

@@ -58,8 +58,8 @@ pub(crate) fn encode<'m>(
 
 /// The `encoded` properties of a batch itself, without its unique key.
 ///
-/// With a key, a topic with `queue.type=BatchCQ` stores the batch as one record, whose messages no filter or query of the broker sees.
-/// Version 4 appends the key to each message, where it replaces the message's own.
+/// With a key, a topic with `queue.type=BatchCQ` stores the batch as one record, whose messages no filter or
+/// query of the broker sees. Version 4 appends the key to each message, where it replaces the message's own.
 #[inline(never)]
 pub(crate) fn header_properties(encoded: &str, key: &UniqueKey) -> String {
     encoded.replacen(key.as_property(), "", 1)

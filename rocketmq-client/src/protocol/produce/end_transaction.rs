@@ -75,7 +75,8 @@ impl Header for EndTransaction<'_> {
 pub(crate) enum AcceptedBy {
     /// The broker has carried the request out.
     Broker,
-    /// Apache's proxy reports success for each request, and drops it unless the broker has asked about the transaction.
+    /// Apache's proxy reports success for each request, and drops it unless the broker has asked about the
+    /// transaction.
     Proxy,
 }
 

@@ -45,7 +45,8 @@ impl Header for PushReply<'_> {
     }
 }
 
-/// The topic for the replies to requests that a broker of `cluster` has stored (`MixAll.getReplyTopic`). Each broker of the cluster has it.
+/// The topic for the replies to requests that a broker of `cluster` has stored (`MixAll.getReplyTopic`). Each
+/// broker of the cluster has it.
 pub(crate) fn reply_topic(cluster: &str) -> String {
     format!("{cluster}_REPLY_TOPIC")
 }

@@ -37,7 +37,8 @@ pub(crate) struct SendRequest<'a> {
 }
 
 impl SendRequest<'static> {
-    /// The value of `sys_flag` for the half message of a transaction (`MessageSysFlag.TRANSACTION_PREPARED_TYPE`).
+    /// The value of `sys_flag` for the half message of a transaction
+    /// (`MessageSysFlag.TRANSACTION_PREPARED_TYPE`).
     pub(crate) const HALF_MESSAGE: i32 = 4;
 }
 

@@ -2,7 +2,8 @@
 
 use rocketmq_transport::{Fields, Header};
 
-/// The progress of a broker's index (`QueryMessageResponseHeader`). Java clients discard a response without it.
+/// The progress of a broker's index (`QueryMessageResponseHeader`). Java clients discard a response without
+/// it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct IndexState {
     /// When the last indexed message was stored, in milliseconds since the Unix epoch.

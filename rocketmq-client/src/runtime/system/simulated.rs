@@ -5,13 +5,15 @@ use std::{cell::RefCell, time::SystemTime};
 use fastrand::Rng;
 use tokio::time::Instant;
 
-/// While this value lives, the clients on its thread have seeded ids, a wall clock that follows tokio's, and no other threads.
+/// While this value lives, the clients on its thread have seeded ids, a wall clock that follows tokio's, and
+/// no other threads.
 #[derive(Debug)]
 #[must_use]
 pub struct SimulatedSystem(());
 
 impl SimulatedSystem {
-    /// Seeds the ids, and sets the wall clock to `now`. The thread must be in the context of the simulation's runtime.
+    /// Seeds the ids, and sets the wall clock to `now`. The thread must be in the context of the simulation's
+    /// runtime.
     pub fn enter(seed: u64, now: SystemTime) -> Self {
         STATE.set(Some(State { ids: Rng::with_seed(seed), wall_start: now, start: Instant::now() }));
         Self(())

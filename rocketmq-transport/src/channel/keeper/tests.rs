@@ -94,7 +94,8 @@ async fn a_silent_connection_is_retired_by_the_second_tombstone_if_the_first_was
     second.await.unwrap();
     respond(&mut peer_end, &first_request).await;
 
-    // The silence check of the first tombstone was due at 2 s. That of the second is due at 5 s, over 4 s after the response.
+    // The silence check of the first tombstone was due at 2 s. That of the second is due at 5 s, over 4 s
+    // after the response.
     sleep(MS * 5_000).await;
     transport.call(&peer, request(), RequestDeadline::after(MS)).await.unwrap_err();
     assert_eq!(connector.connections.load(Relaxed), 2, "the silent connection was retired");

@@ -8,8 +8,8 @@ use crate::codec::{
 
 /// Decodes a header in one pass and validates it to its last byte.
 ///
-/// A negative length of the fields means no fields, as in the brokers. Bytes after the last field are an error:
-/// brokers would read them as the start of the body, and no known client sends them.
+/// A negative length of the fields means no fields, as in the brokers. Bytes after the last field are an
+/// error: brokers would read them as the start of the body, and no known client sends them.
 pub(in crate::codec) fn decode_header(header: &[u8]) -> Result<ParsedHeader, FrameError> {
     let mut reader = HeaderReader { rest: header, utf8: false };
     let code = i16::from_be_bytes(reader.array("code")?).into();

@@ -13,8 +13,9 @@ pub struct FieldError {
 }
 
 impl FieldError {
-    /// Creates an error for field `name`. `value` is its value, or `None` if the field was missing, null or empty; an
-    /// [`Excerpt`] of 64 characters is kept. `expected` describes valid values, such as `i64` or `LOWER or UPPER`.
+    /// Creates an error for field `name`. `value` is its value, or `None` if the field was missing, null or
+    /// empty; an [`Excerpt`] of 64 characters is kept. `expected` describes valid values, such as `i64` or
+    /// `LOWER or UPPER`.
     #[must_use]
     pub fn new(name: &'static str, value: Option<&str>, expected: &'static str) -> Self {
         Self { name, value: value.map(|value| Excerpt::value(value).into_cow().into()), expected }

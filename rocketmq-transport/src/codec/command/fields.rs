@@ -4,8 +4,8 @@ use std::fmt;
 
 /// The typed fields of a request or response, encoded directly into the frame.
 pub trait Header: Send + Sync {
-    /// Writes each field that is set. Each call must write the same fields: the header is written several times, to
-    /// measure it, to sign it and to send it.
+    /// Writes each field that is set. Each call must write the same fields: the header is written several
+    /// times, to measure it, to sign it and to send it.
     ///
     /// The names `@type` and `$ref` do not reach a broker, because its JSON parser interprets them itself.
     ///
@@ -25,7 +25,8 @@ pub trait Header: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Language {
-    /// `RUST`. Servers before 4.9.4 read it as null, and fail the few requests whose handling depends on the language.
+    /// `RUST`. Servers before 4.9.4 read it as null, and fail the few requests whose handling depends on the
+    /// language.
     Rust,
     /// `OTHER`, which every version knows.
     Other,

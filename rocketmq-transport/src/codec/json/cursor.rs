@@ -1,12 +1,12 @@
 //! A cursor over JSON text.
 //!
-//! It also reads the dialect of the brokers' JSON library, which writes objects with numbers and objects as names:
-//! `{0:"a"}`, `{{"queueId":0}:1}`.
+//! It also reads the dialect of the brokers' JSON library, which writes objects with numbers and objects as
+//! names: `{0:"a"}`, `{{"queueId":0}:1}`.
 
 use crate::codec::{error::JsonError, word::is_ascii};
 
-/// A position in UTF-8 text. Everything that is read is validated: numbers follow the grammar of JSON, and strings
-/// are closed and contain neither control characters nor unknown escapes.
+/// A position in UTF-8 text. Everything that is read is validated: numbers follow the grammar of JSON, and
+/// strings are closed and contain neither control characters nor unknown escapes.
 ///
 /// Functions that run for each member of a header are `#[inline(always)]`. Rare cases run on a copy, through
 /// [`on_copy`](Self::on_copy). This keeps the cursor in registers: a call for each token, with its result
@@ -149,8 +149,8 @@ enum NextMember {
 }
 
 impl Members {
-    /// Whether there is another member. If so, the caller reads its name, colon and value before the next call.
-    /// Otherwise the closing brace has been read.
+    /// Whether there is another member. If so, the caller reads its name, colon and value before the next
+    /// call. Otherwise the closing brace has been read.
     #[inline(always)]
     pub(super) fn has_next(&mut self, cursor: &mut Cursor<'_>) -> Result<bool, JsonError> {
         match (cursor.peek(), &self.next) {

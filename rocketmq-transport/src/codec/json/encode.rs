@@ -51,7 +51,8 @@ struct JsonFieldWriter<'w, 'a> {
 }
 
 impl JsonFieldWriter<'_, '_> {
-    /// If `name` is a single letter and not the first name, writes everything before its value and returns true.
+    /// If `name` is a single letter and not the first name, writes everything before its value and returns
+    /// true.
     #[inline(always)]
     fn put_letter_name(&mut self, name: &str) -> bool {
         match single_letter(name.as_bytes()) {

@@ -5,8 +5,8 @@ use crate::codec::{
     word::{self, HIGHEST, ONES, Word},
 };
 
-/// Writes `text`, and escapes what the JSON library of the brokers escapes: quotes, backslashes, control characters
-/// and U+007F.
+/// Writes `text`, and escapes what the JSON library of the brokers escapes: quotes, backslashes, control
+/// characters and U+007F.
 #[inline(always)]
 pub(super) fn write_escaped(out: &mut SliceWriter<'_>, text: &str) {
     let text = text.as_bytes();

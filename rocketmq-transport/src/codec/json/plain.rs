@@ -49,8 +49,8 @@ impl<'a> Cursor<'a> {
         None
     }
 
-    /// Reads a name and a value that are strings without escapes and have no whitespace between them. Returns their
-    /// contents.
+    /// Reads a name and a value that are strings without escapes and have no whitespace between them. Returns
+    /// their contents.
     #[inline(always)]
     pub(super) fn plain_member(&mut self) -> Option<(&'a [u8], &'a [u8])> {
         let mut cursor = *self;

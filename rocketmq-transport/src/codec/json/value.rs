@@ -9,8 +9,8 @@ impl<'a> Cursor<'a> {
         self.scan_value(MAX_DEPTH, &mut |_, _| ())
     }
 
-    /// Skips a value that contains others at most `depth` levels deep. Calls `unquoted_name` with the start and end
-    /// of each name that is not a string. Names within names are not reported.
+    /// Skips a value that contains others at most `depth` levels deep. Calls `unquoted_name` with the start
+    /// and end of each name that is not a string. Names within names are not reported.
     pub(super) fn scan_value(
         &mut self,
         depth: usize,
@@ -71,8 +71,8 @@ impl<'a> Cursor<'a> {
         Ok(&self.bytes[start..end])
     }
 
-    /// Reads the name of a member and its colon. Returns the start and end of the name, whose values may nest less
-    /// than `depth` levels deep.
+    /// Reads the name of a member and its colon. Returns the start and end of the name, whose values may nest
+    /// less than `depth` levels deep.
     fn name_range(&mut self, depth: usize) -> Result<(usize, usize), JsonError> {
         let start = self.next_position();
         match self.byte() {

@@ -47,7 +47,8 @@ impl FakeHost {
         (host, connector)
     }
 
-    /// The last byte of each address that was dialled since the last call, and the milliseconds after `start`.
+    /// The last byte of each address that was dialled since the last call, and the milliseconds after
+    /// `start`.
     fn dialled_since(&self, start: Instant) -> Vec<(u8, u128)> {
         let dialled = std::mem::take(&mut *self.dialled.lock().unwrap());
         dialled.into_iter().map(|(number, at)| (number, (at - start).as_millis())).collect()

@@ -18,7 +18,8 @@ pub enum Socks5ConfigError {
         /// The text, as an [`Excerpt`](crate::Excerpt).
         text: Box<str>,
     },
-    /// The address of a proxy is invalid. The error does not contain it, because a password may be part of it.
+    /// The address of a proxy is invalid. The error does not contain it, because a password may be part of
+    /// it.
     #[error("a SOCKS5 proxy is written as [user:password@]host:port: {reason}")]
     Proxy {
         /// The reason.
@@ -94,7 +95,8 @@ pub enum Socks5ErrorKind {
     /// The proxy's response is not valid SOCKS5.
     #[error("sent a response that is not valid SOCKS5")]
     NotSocks5,
-    /// The proxy has closed the connection without a complete response, as OpenSSH does if it cannot reach the peer.
+    /// The proxy has closed the connection without a complete response, as OpenSSH does if it cannot reach
+    /// the peer.
     #[error("has closed the connection, it may be unable to reach the peer")]
     Closed,
     /// The proxy did not respond in time.

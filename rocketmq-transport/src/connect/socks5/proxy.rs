@@ -41,7 +41,8 @@ impl Socks5Proxy {
         Self { peer, credentials: None }
     }
 
-    /// Sets the user name and the password. They are only sent if the proxy asks for them, and without encryption.
+    /// Sets the user name and the password. They are only sent if the proxy asks for them, and without
+    /// encryption.
     ///
     /// # Errors
     ///

@@ -80,7 +80,8 @@ impl TlsConfig {
         self
     }
 
-    /// Accepts every certificate. Use it for tests only: anybody on the network can then read and change all messages.
+    /// Accepts every certificate. Use it for tests only: anybody on the network can then read and change all
+    /// messages.
     ///
     /// A broker without a configured certificate generates one at each start, which cannot be verified. X.509
     /// version 1 certificates lack a `subjectAltName`, so peers that present one are also accepted only with

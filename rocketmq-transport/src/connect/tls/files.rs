@@ -207,7 +207,8 @@ fn unreadable(setting: &str, file: &Path, error: &io::Error) -> TlsConfigError {
     }
 }
 
-/// Reads a PEM file. The parser would skip a section that is indented or follows a byte order mark, also in the middle of a bundle.
+/// Reads a PEM file. The parser would skip a section that is indented or follows a byte order mark, also in
+/// the middle of a bundle.
 fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
     let pem = text::decode(&fs::read(file)?)?;
     // Files without a last line break may have been concatenated.

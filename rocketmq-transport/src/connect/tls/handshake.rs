@@ -22,7 +22,8 @@ use crate::{
     io::stream::{Io, Stream, WriteReport},
 };
 
-/// Encrypts `stream`. `name` is the name that the certificate of the server must have. The caller enforces the `deadline` of the dial.
+/// Encrypts `stream`. `name` is the name that the certificate of the server must have. The caller enforces
+/// the `deadline` of the dial.
 pub(super) async fn shake_hands(
     stream: Stream,
     tls: &LoadedTls,

@@ -13,8 +13,8 @@ use crate::core::deadline::RequestDeadline;
 
 /// Waits in the admission queue for a permit, until a deadline.
 ///
-/// It reads no clock and sets no timer: the caller passes in the time, and polls it at the deadline at the latest. Dropping it
-/// removes it from the queue and passes a reservation on to the next waiter.
+/// It reads no clock and sets no timer: the caller passes in the time, and polls it at the deadline at the
+/// latest. Dropping it removes it from the queue and passes a reservation on to the next waiter.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Acquire<'a> {

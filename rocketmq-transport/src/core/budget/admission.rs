@@ -1,7 +1,7 @@
 //! Admission decisions: which requests are admitted immediately, and in what order waiters are served.
 //!
-//! A waiter's cost is reserved before the waiter is woken, and stays reserved until it takes its permit. Whenever the lock is free,
-//! the first waiter of each queue without a reservation waits for one of these:
+//! A waiter's cost is reserved before the waiter is woken, and stays reserved until it takes its permit.
+//! Whenever the lock is free, the first waiter of each queue without a reservation waits for one of these:
 //!
 //! - its class limit, which only its own queue uses;
 //! - its peer limit, or the peer's other class, whose turn it is;
@@ -80,8 +80,8 @@ impl Ledger {
         waiters.push(queue, Waiter::new(leaf, cost, deadline))
     }
 
-    /// Ready once the waiter is removed: true if its cost was taken, false if its deadline has passed. Takes `waker` if it is
-    /// pending.
+    /// Ready once the waiter is removed: true if its cost was taken, false if its deadline has passed. Takes
+    /// `waker` if it is pending.
     pub(super) fn poll(
         &mut self,
         index: u32,

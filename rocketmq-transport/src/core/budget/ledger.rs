@@ -25,7 +25,8 @@ pub(super) struct Ledger {
     pub(super) client: Gauge,
     pub(super) peers: Slab<PeerNode>,
     pub(super) waiters: LinkedSlab<Waiter>,
-    /// Peers whose next waiter fitted at the peer when last checked, in the order in which the client serves them.
+    /// Peers whose next waiter fitted at the peer when last checked, in the order in which the client serves
+    /// them.
     pub(super) rotation: VecDeque<u32>,
     /// Waiters with a reservation that they have yet to take.
     pub(super) reserved: List,

@@ -37,7 +37,8 @@ impl BudgetTree {
         PeerBudget { ledger: Arc::clone(&self.ledger), peer }
     }
 
-    /// A permit for bytes retained outside of a request, at the client level alone. `now` is called only if somebody waits.
+    /// A permit for bytes retained outside of a request, at the client level alone. `now` is called only if
+    /// somebody waits.
     pub(crate) fn retain(&self, bytes: u64, now: impl FnOnce() -> Instant) -> Result<Permit, Refusal> {
         let cost = Cost { requests: 0, bytes };
         if !self.ledger.lock().take_at_client_without_waiters(cost) {

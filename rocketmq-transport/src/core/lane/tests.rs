@@ -1,4 +1,5 @@
-//! The order of the frames in the lanes, the reuse of slots, the wake-ups of the writer, and a comparison with a model.
+//! The order of the frames in the lanes, the reuse of slots, the wake-ups of the writer, and a comparison
+//! with a model.
 
 use std::collections::VecDeque;
 
@@ -251,7 +252,8 @@ fn lanes_that_are_cleared_while_the_writer_has_taken_records_cause_no_panic() {
 }
 
 proptest! {
-    /// Each step queues a control record (0) or a data record (1), or withdraws one of the records queued so far (2).
+    /// Each step queues a control record (0) or a data record (1), or withdraws one of the records queued so
+    /// far (2).
     #[test]
     fn the_lanes_agree_with_a_model_of_two_queues(
         steps in prop::collection::vec((0..3u8, any::<prop::sample::Index>()), 1..80),

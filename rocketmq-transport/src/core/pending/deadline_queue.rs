@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 /// Items by deadline, earliest first.
 ///
-/// The deadlines of one timeout setting are added in ascending order, and form a run. An addition touches only its own run, so that
-/// items with a distant deadline do not slow down the others.
+/// The deadlines of one timeout setting are added in ascending order, and form a run. An addition touches
+/// only its own run, so that items with a distant deadline do not slow down the others.
 ///
 /// Items are removed lazily: `is_alive` tells which ones still matter. Dead items are dropped from the front
 /// of a run, and from the whole run once its length has doubled.
@@ -162,9 +162,11 @@ impl<T> Run<T> {
     }
 }
 
-/// Enough for a few timeout settings, and for threads that overtake each other between reading the clock and adding.
+/// Enough for a few timeout settings, and for threads that overtake each other between reading the clock and
+/// adding.
 const MAX_RUNS: usize = 8;
-/// A run drops dead items at each multiple of this length, so that a first item that lives long is not checked at every addition.
+/// A run drops dead items at each multiple of this length, so that a first item that lives long is not
+/// checked at every addition.
 const TRIM_INTERVAL: usize = 16;
 /// The minimum length at which dead items are swept, which amortises the cost over many insertions.
 const MIN_SWEEP: usize = 64;
@@ -267,7 +269,8 @@ mod tests {
     }
 
     proptest! {
-        /// Living items that are due are returned, earliest first, and the timer is set to the earliest of the others.
+        /// Living items that are due are returned, earliest first, and the timer is set to the earliest of
+        /// the others.
         #[test]
         fn the_queue_agrees_with_a_sorted_set(
             added in proptest::collection::vec((0u64..100, any::<bool>()), 0..200),

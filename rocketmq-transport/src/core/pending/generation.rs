@@ -114,12 +114,14 @@ pub(crate) enum Removal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Minor,
-    /// The generation is retired and no caller waits on it any more, or a timer of the keeper has to start earlier.
+    /// The generation is retired and no caller waits on it any more, or a timer of the keeper has to start
+    /// earlier.
     NotifyKeeper,
 }
 
 impl GenerationTable {
-    /// An empty table that accepts requests. It issues `max_opaques` opaques, from `first_opaque` on, each once.
+    /// An empty table that accepts requests. It issues `max_opaques` opaques, from `first_opaque` on, each
+    /// once.
     pub(crate) fn new(owner: PendingRequestOwner, first_opaque: i32, max_opaques: u64) -> Self {
         let inner = Inner {
             phase: Phase::Accepting,

@@ -33,7 +33,8 @@ impl GenerationTable {
                 inner.counts.failed += 1;
                 entry.status = Status::Tombstone { silence_check_at: None };
             }
-            // The writer, which has finished the frame, may get here before the caller, whose deadline came earlier.
+            // The writer, which has finished the frame, may get here before the caller, whose deadline came
+            // earlier.
             if let Some(at) = silence_check_at {
                 entry.status = Status::Tombstone { silence_check_at };
                 is_earliest = inner.tombstones.schedule_check(at);
@@ -77,7 +78,8 @@ impl GenerationTable {
         (records, inner.entries.len())
     }
 
-    /// Releases memory that is not needed for the current entries. False if there are so many that another call is worthwhile.
+    /// Releases memory that is not needed for the current entries. False if there are so many that another
+    /// call is worthwhile.
     pub(crate) fn shrink(&self) -> bool {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;

@@ -6,8 +6,9 @@ use rustc_hash::FxHashMap;
 
 /// A map for opaques that are issued in ascending order and mostly removed soon.
 ///
-/// Recent values are in a ring, indexed by the low bits of their opaque: no hashing, and neighbours in time are neighbours in memory. A
-/// value whose slot is needed by a newer one moves to a hash map, so that long-lived values do not slow down the others.
+/// Recent values are in a ring, indexed by the low bits of their opaque: no hashing, and neighbours in time
+/// are neighbours in memory. A value whose slot is needed by a newer one moves to a hash map, so that
+/// long-lived values do not slow down the others.
 #[derive(Debug)]
 pub(super) struct OpaqueMap<T> {
     /// The first opaque that is issued.
@@ -17,7 +18,8 @@ pub(super) struct OpaqueMap<T> {
     /// Its length is a power of two, or 0.
     ring: Vec<Option<(i32, T)>>,
     in_ring: usize,
-    /// Values evicted from the ring. This crate issues the keys, so the hash need not resist crafted collisions.
+    /// Values evicted from the ring. This crate issues the keys, so the hash need not resist crafted
+    /// collisions.
     old: FxHashMap<i32, T>,
     /// The largest distance from `first` of any opaque moved to `old`. Lookups of newer opaques skip the hash
     /// map.
@@ -169,7 +171,8 @@ mod tests {
     }
 
     proptest! {
-        /// Each step inserts the next opaque or one up to three before it, or removes one of those inserted so far.
+        /// Each step inserts the next opaque or one up to three before it, or removes one of those inserted
+        /// so far.
         #[test]
         fn the_map_agrees_with_a_btree_map(
             first in prop_oneof![any::<i32>(), Just(i32::MAX - 3)],

@@ -116,8 +116,8 @@ impl Tombstones {
         (evicted, None)
     }
 
-    /// Removes the oldest tombstones until `max` are left. Their silence checks remain: otherwise a steady flow of new tombstones
-    /// would evict each before its check.
+    /// Removes the oldest tombstones until `max` are left. Their silence checks remain: otherwise a steady
+    /// flow of new tombstones would evict each before its check.
     pub(super) fn evict_beyond(
         &mut self,
         entries: &mut OpaqueMap<Entry>,
@@ -145,7 +145,8 @@ impl Tombstones {
         self.by_age.shrink_to(2 * self.by_age.len());
     }
 
-    /// Removes answered tombstones from the list: at its front, and everywhere once they are more than half of it.
+    /// Removes answered tombstones from the list: at its front, and everywhere once they are more than half
+    /// of it.
     fn trim(&mut self, entries: &OpaqueMap<Entry>) {
         while self.by_age.front().is_some_and(|(_, opaque)| !is_tombstone(entries, *opaque)) {
             self.by_age.pop_front();

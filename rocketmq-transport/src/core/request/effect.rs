@@ -21,8 +21,8 @@ pub(crate) enum Effect {
     Succeeded,
     /// The request failed and expects no response: remove the record from the table.
     Failed,
-    /// The request failed and its response may still arrive: the record stays in the table as a tombstone. `written` is when the
-    /// last byte of its frame was accepted.
+    /// The request failed and its response may still arrive: the record stays in the table as a tombstone.
+    /// `written` is when the last byte of its frame was accepted.
     Tombstone { written: Option<Instant> },
     /// The response arrived this long after the request had ended: remove the record from the table.
     Late { by: Duration },

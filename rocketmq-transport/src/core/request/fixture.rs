@@ -17,7 +17,8 @@ use crate::{
     },
 };
 
-/// The budget that a test's records are charged to, and the instant from which the test counts its milliseconds.
+/// The budget that a test's records are charged to, and the instant from which the test counts its
+/// milliseconds.
 #[derive(Debug)]
 pub(crate) struct Fixture {
     tree: BudgetTree,

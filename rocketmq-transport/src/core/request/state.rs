@@ -27,8 +27,8 @@ pub(super) enum State {
     Queued(Frame),
     /// The writer holds the frame for one poll of the socket.
     Offered(Events),
-    /// `delivery` is [`FrameDelivery::Incomplete`] once the writer has stopped for good before the end of the frame, on a
-    /// stream whose write count is exact.
+    /// `delivery` is [`FrameDelivery::Incomplete`] once the writer has stopped for good before the end of the
+    /// frame, on a stream whose write count is exact.
     Writing {
         delivery: FrameDelivery,
     },

@@ -108,7 +108,8 @@ fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     }
 }
 
-/// Memory charged per request besides its frame: the record, its entries in lane and table, and the caller's future.
+/// Memory charged per request besides its frame: the record, its entries in lane and table, and the caller's
+/// future.
 pub(crate) const OVERHEAD: u64 = 512;
 
 /// Why a request was cancelled.

@@ -19,7 +19,8 @@ use super::{
 };
 use crate::core::{deadline::RequestDeadline, stage::certainty, wake_counter::WakeCounter};
 
-/// Collects the outcome of `record`: `none`, `answered`, `written`, or the error code, the stage and the certainty of a failure.
+/// Collects the outcome of `record`: `none`, `answered`, `written`, or the error code, the stage and the
+/// certainty of a failure.
 fn outcome_text(record: &RequestRecord) -> String {
     match outcome(record) {
         None => "none".to_owned(),

@@ -13,7 +13,8 @@ fn frame(opaque: i32, len: usize) -> Vec<u8> {
     response.encode(Opaque(opaque), EncodeOptions::default(), &FrameLimits::default()).unwrap()
 }
 
-/// Reads `stream` in parts, whose lengths are `parts` in turn, and takes each frame as soon as it has arrived.
+/// Reads `stream` in parts, whose lengths are `parts` in turn, and takes each frame as soon as it has
+/// arrived.
 fn read(mut stream: &[u8], parts: &[usize], mut see: impl FnMut(&ReadBuffer)) -> Vec<Command> {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut buffer = ReadBuffer::new();

@@ -10,7 +10,8 @@ use tokio::{net::TcpListener, time::sleep};
 
 use super::{PATIENCE, call, connector, handshakes::tls_error, server::Server, transport, trusting};
 
-/// Accepts every connection with the certificate that `current` has at that time, and responds to one request on each.
+/// Accepts every connection with the certificate that `current` has at that time, and responds to one request
+/// on each.
 fn serve(
     mut network: Network,
     authority: Arc<Authority>,

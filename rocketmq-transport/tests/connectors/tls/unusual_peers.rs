@@ -99,7 +99,8 @@ async fn a_refusal_of_the_clients_certificate_that_comes_after_the_dial_is_named
     assert!(text.contains(&TlsErrorKind::ClientCertificate.to_string()), "{text}");
 }
 
-/// A call without a certificate. The server takes `hello` for its first response, and `check` for its refusal.
+/// A call without a certificate. The server takes `hello` for its first response, and `check` for its
+/// refusal.
 async fn refused_after(hello: Duration, check: Duration) -> TransportError {
     let (authority, mut network) = (Authority::new(), Network::new(64 << 10));
     let transport = transport(&TlsConnector::new(trusting(&authority), network.connector()).expect("valid"));
@@ -115,7 +116,8 @@ async fn refused_after(hello: Duration, check: Duration) -> TransportError {
     tokio::join!(call(&transport, &peer, PATIENCE), refuse).0.expect_err("no certificate")
 }
 
-/// A server without session tickets, which does not check its own files. With `clients`, it requires their certificates.
+/// A server without session tickets, which does not check its own files. With `clients`, it requires their
+/// certificates.
 fn server(
     issued: &Issued,
     version: &'static SupportedProtocolVersion,

@@ -12,7 +12,8 @@ use crate::{
     support::setup::BUDGET,
 };
 
-/// Receives, retries and commits a message of the topic `open`. Returns the errors of refused locks. The client must run on this thread.
+/// Receives, retries and commits a message of the topic `open`. Returns the errors of refused locks. The
+/// client must run on this thread.
 pub(super) async fn refused_locks(client: Client, group: &'static str) -> Vec<String> {
     let log = LogSink::install();
     let member = client.group_consumer(group).subscribe("open", MessageFilter::tags([group]));

@@ -15,7 +15,8 @@ use crate::{
     support::{rmq, setup::BUDGET},
 };
 
-/// The user has `SUB` on the groups `readers` and `entitled`, and on `entitled_retried`. The client must run on this thread.
+/// The user has `SUB` on the groups `readers` and `entitled`, and on `entitled_retried`. The client must run
+/// on this thread.
 pub(super) async fn assert_right_for_retries(cluster: &Cluster, user: Credentials<'_>) {
     const RIGHT: &str = "SUB on Group:readers_retried";
     let (log, client) = (LogSink::install(), client_of(cluster, user));

@@ -88,7 +88,8 @@ impl Fields {
         }
     }
 
-    /// Adds a value, unless it is empty. Times, ids and positions differ in each run, and keep only their form.
+    /// Adds a value, unless it is empty. Times, ids and positions differ in each run, and keep only their
+    /// form.
     fn add(&mut self, name: &str, value: impl ToString) {
         let value = value.to_string().replace("compared-java", "compared-rust");
         if value.is_empty() || value == "[]" {

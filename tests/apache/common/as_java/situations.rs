@@ -1,4 +1,5 @@
-//! What our client does for the comparison. `Requests.java` and `RequestsOfFive.java` do the same, in this order.
+//! What our client does for the comparison. `Requests.java` and `RequestsOfFive.java` do the same, in this
+//! order.
 
 use std::{
     error::Error,

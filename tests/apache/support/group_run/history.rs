@@ -69,7 +69,8 @@ impl History {
         }
     }
 
-    /// Checks that each queue has delivered since `since` and the last change of an assignment, and only to its owner.
+    /// Checks that each queue has delivered since `since` and the last change of an assignment, and only to
+    /// its owner.
     pub(super) fn check_settled(&self, since: u128) -> Result<(), String> {
         let (owners, since) = (self.owners()?, since.max(self.reassigned_at));
         let mut served = BTreeSet::new();
@@ -84,7 +85,8 @@ impl History {
         ensure(served.len() == QUEUES as usize, || format!("only {served:?} of {owners:?} have delivered"))
     }
 
-    /// Checks that the owner of the retry queue has handled a message, and given up another, that each other language had failed.
+    /// Checks that the owner of the retry queue has handled a message, and given up another, that each other
+    /// language had failed.
     pub(crate) fn check_retries_passed_on(&self) -> Result<(), String> {
         let owners = self.owners()?;
         let owner = owners.iter().find(|(queue, _)| is_retry_queue(queue));
@@ -207,7 +209,8 @@ impl fmt::Display for Counts {
     }
 }
 
-/// Checks that `sent` is a dead letter exactly if all its attempts fail, and then looks like the others, whoever has given it up.
+/// Checks that `sent` is a dead letter exactly if all its attempts fail, and then looks like the others,
+/// whoever has given it up.
 fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
     let letter = dead.iter().find(|letter| letter.msg_id == sent.id);
     let is_alike = |letter: &Dumped| {

@@ -20,7 +20,8 @@ use crate::support::setup::{producer, started};
 /// The messages of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// The time between batches. Each has four messages for the group, with two keys, and one that its filters exclude.
+    /// The time between batches. Each has four messages for the group, with two keys, and one that its
+    /// filters exclude.
     pub(crate) pause: Duration,
     pub(crate) handler_time: Duration,
     /// One in so many messages fails in its first attempt.

@@ -40,8 +40,9 @@ pub struct ClientOptions {
     /// Additional requests that never get a response.
     #[arg(long, default_value_t = 0)]
     pub pending: usize,
-    /// Requests per second, each sent when it is due. By default a caller sends its next request after the response.
-    /// Consumers then receive the messages that are sent at this rate, and not those that are stored.
+    /// Requests per second, each sent when it is due. By default a caller sends its next request after the
+    /// response. Consumers then receive the messages that are sent at this rate, and not those that are
+    /// stored.
     #[arg(long)]
     pub rate: Option<u64>,
     /// The topic of those messages, if it is not that of `bench serve stored`.
@@ -121,7 +122,8 @@ pub struct Measurement {
     pub writes: Option<u64>,
     /// Allocations and reallocations, if they were counted.
     pub allocations: Option<u64>,
-    /// Heap bytes per request without a response, its task included and its body excluded, if they were counted.
+    /// Heap bytes per request without a response, its task included and its body excluded, if they were
+    /// counted.
     pub heap_per_pending: Option<f64>,
     /// Wake-ups of threads that wait for sockets, if they were counted from outside.
     pub wakes: Option<u64>,
@@ -197,7 +199,8 @@ pub fn announce_first_response() {
     println!();
 }
 
-/// Measures the second of two periods of load, which `run` keeps up for the given time. The first is the warm-up.
+/// Measures the second of two periods of load, which `run` keeps up for the given time. The first is the
+/// warm-up.
 pub fn measure(
     options: &ClientOptions,
     probe: Option<CounterProbe>,

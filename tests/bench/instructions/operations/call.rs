@@ -51,8 +51,8 @@ fn in_flight_together(count: u64, body: usize, pipe_bytes: usize) {
     });
 }
 
-/// A runtime with one thread and a clock that advances only when all tasks wait, so that the instructions do not depend
-/// on time or load.
+/// A runtime with one thread and a clock that advances only when all tasks wait, so that the instructions do
+/// not depend on time or load.
 pub(super) fn paused_runtime() -> Runtime {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime")

@@ -31,7 +31,8 @@ pub(super) fn ordered(count: u64) {
 }
 
 async fn consume(count: u64, configure: fn(GroupConsumerBuilder) -> GroupConsumerBuilder) {
-    // A lease on a queue also ends by the wall clock. With the real one, a slow run would lose its queues and repeat their messages.
+    // A lease on a queue also ends by the wall clock. With the real one, a slow run would lose its queues and
+    // repeat their messages.
     #[cfg(rocketmq_simulation)]
     let _system = rocketmq_client::SimulatedSystem::enter(1, SystemTime::UNIX_EPOCH + START);
     let client =

@@ -1,8 +1,9 @@
-//! The connection of the raw clients: a table from opaque to oneshot channel, a writer that collects a batch, and a
-//! reader that completes all responses of a read together.
+//! The connection of the raw clients: a table from opaque to oneshot channel, a writer that collects a batch,
+//! and a reader that completes all responses of a read together.
 //!
-//! Callers append their frames to a shared buffer, which the writer exchanges for an empty one. This is faster than any
-//! channel. If no other request is in flight, the caller writes to the socket itself and wakes no other thread.
+//! Callers append their frames to a shared buffer, which the writer exchanges for an empty one. This is
+//! faster than any channel. If no other request is in flight, the caller writes to the socket itself and
+//! wakes no other thread.
 
 use std::{
     io::{ErrorKind, IoSlice},
@@ -51,7 +52,8 @@ struct Batch {
 }
 
 impl<R: Send + 'static> Pipe<R> {
-    /// Connects and starts the writer and the reader, which gets a response and its opaque from each frame with `read`.
+    /// Connects and starts the writer and the reader, which gets a response and its opaque from each frame
+    /// with `read`.
     pub(crate) async fn connect(
         server: SocketAddr,
         read: impl FnMut(Bytes) -> Result<(u32, R)> + Send + 'static,

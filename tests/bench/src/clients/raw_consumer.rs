@@ -10,7 +10,8 @@ use crate::{
     wire::{TOPIC, TOPIC_QUEUES, decimal, read},
 };
 
-/// Pulls the messages of one queue with one request after the other. Each call is a message, so only one in 32 sends a request.
+/// Pulls the messages of one queue with one request after the other. Each call is a message, so only one in
+/// 32 sends a request.
 pub(crate) struct RawConsumer {
     socket: PingPongSocket,
     header: PullHeader,

@@ -1,5 +1,5 @@
-//! The pipe with what a real client needs for each request: it encodes the header, parses that of the response, and sets
-//! a timer for the deadline.
+//! The pipe with what a real client needs for each request: it encodes the header, parses that of the
+//! response, and sets a timer for the deadline.
 
 use std::sync::Arc;
 

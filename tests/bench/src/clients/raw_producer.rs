@@ -1,5 +1,5 @@
-//! The bare pipe with what a broker needs of each send: a unique key, the time and a queue. Of the response it reads where
-//! the message is stored.
+//! The bare pipe with what a broker needs of each send: a unique key, the time and a queue. Of the response
+//! it reads where the message is stored.
 
 use std::{
     sync::Arc,

@@ -12,7 +12,8 @@ use crate::{
     wire::{GROUP, TOPIC},
 };
 
-/// The percentiles are those of the sends that began in the measured part. The requests are the messages of the backlog.
+/// The percentiles are those of the sends that began in the measured part. The requests are the messages of
+/// the backlog.
 pub(super) async fn run(kind: Kind, options: &ClientOptions) -> Result<Measurement> {
     let reading = consumer::new_client(options)?;
     let sending = if kind == Kind::SharedClient { reading.clone() } else { consumer::new_client(options)? };

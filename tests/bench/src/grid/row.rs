@@ -1,6 +1,8 @@
-//! A row of the grid, and the process that runs its consumers. It serves all cells, so that Java is warmed up only once.
+//! A row of the grid, and the process that runs its consumers. It serves all cells, so that Java is warmed up
+//! only once.
 //!
-//! The process reads one command per line until its input ends, and responds to each with a [`Measurement`] of the time since the last one.
+//! The process reads one command per line until its input ends, and responds to each with a [`Measurement`]
+//! of the time since the last one.
 //!
 //! | command | effect |
 //! |---|---|
@@ -102,9 +104,11 @@ impl RowProcess {
         topic: Topic,
     ) -> Result<Measurement> {
         self.join(handler, namesrv, topic)?;
-        // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time before the last has started.
+        // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time
+        // before the last has started.
         let measured = if topic.is_read_whole() {
-            // The clock must run before the start ends. Java then fetches much faster than it handles, and that work would not count.
+            // The clock must run before the start ends. Java then fetches much faster than it handles, and
+            // that work would not count.
             let starts_in_turn = self.row == Row { kind: Kind::Java, is_ordered: true };
             self.lap(if starts_in_turn { RESPONSE * (topic.queues - 1) } else { 1 }, LIMIT)?;
             self.lap(topic.readable(), LIMIT)?

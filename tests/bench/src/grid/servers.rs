@@ -73,8 +73,8 @@ impl Topic {
         if self.shape == Shape::Hot { 1 } else { self.queues }
     }
 
-    /// Whether a run lasts to the last message. If Java buffers much of a backlog, it fetches far more or fewer messages than it handles in
-    /// any part of the run.
+    /// Whether a run lasts to the last message. If Java buffers much of a backlog, it fetches far more or
+    /// fewer messages than it handles in any part of the run.
     pub(super) fn is_read_whole(self) -> bool {
         self.busy_queues() * JAVAS_BUFFER >= self.readable() / 10
     }
@@ -165,7 +165,8 @@ impl GridServers {
         Ok(())
     }
 
-    /// Creates `topic`, and sends to random queues of it until the result is dropped. The requests of new consumers are counted.
+    /// Creates `topic`, and sends to random queues of it until the result is dropped. The requests of new
+    /// consumers are counted.
     pub(super) fn send_steadily(&self, topic: Topic) -> Result<JoinSet<Result<()>>> {
         self.create(topic)?;
         self.relays.iter().for_each(Relay::count_requests);

@@ -1,4 +1,5 @@
-//! The requests of a member that has nothing to receive, beside those of Java's push consumer. [`METHOD`] describes the measurement.
+//! The requests of a member that has nothing to receive, beside those of Java's push consumer. [`METHOD`]
+//! describes the measurement.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -25,7 +26,8 @@ use crate::{
 /// The requests in [`MINUTES`], by their code.
 type Counts = BTreeMap<i32, u64>;
 
-/// Measures all four members at the same time, and returns the text of the page and the checks of its thresholds.
+/// Measures all four members at the same time, and returns the text of the page and the checks of its
+/// thresholds.
 pub(crate) fn measure() -> Result<(String, Vec<Check>)> {
     let programs = [ClientProgram::members(), foreign::members()?];
     let counts = thread::scope(|scope| {

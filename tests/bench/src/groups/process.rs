@@ -16,7 +16,8 @@ use rocketmq_bench_client::threads_and_peak;
 
 use crate::{Measurement, Result, process::ClientProcess, program::ClientProgram};
 
-/// The start of a handler: the number of older members, the queue, the offset, and nanoseconds since the start of the process.
+/// The start of a handler: the number of older members, the queue, the offset, and nanoseconds since the
+/// start of the process.
 pub(super) type Delivery = (usize, u32, i64, u64);
 
 /// The process ends when this value is dropped.

@@ -77,8 +77,8 @@ impl SenderRecord {
         self.mean_in_trouble(|send| send.stored_at.iter().any(|broker| broker == BROKERS[0]).into())
     }
 
-    /// The time from the end of the trouble to the first prompt send that begins a [`STEADY`] time in which nine
-    /// of ten are prompt. `None` if the load ends before that.
+    /// The time from the end of the trouble to the first prompt send that begins a [`STEADY`] time in which
+    /// nine of ten are prompt. `None` if the load ends before that.
     pub(super) fn recovery(&self) -> Option<Duration> {
         let after = self.due_in(self.trouble.end..Duration::MAX);
         let last = after.last()?;

@@ -118,7 +118,8 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// [`Cluster::freeze`] waits for each broker in turn, which can stretch a short freeze beyond a send's timeout.
+    /// [`Cluster::freeze`] waits for each broker in turn, which can stretch a short freeze beyond a send's
+    /// timeout.
     fn signal(&self, affected: Affected, signal: Signal) -> Result<()> {
         for &id in &self.cluster.process_ids()[..affected as usize] {
             kill_process(Pid::from_raw(id.try_into()?).ok_or("a broker has no process id")?, signal)?;

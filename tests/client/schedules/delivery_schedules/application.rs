@@ -57,7 +57,8 @@ pub(super) struct Application {
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
-    /// The process and record of each failed handler call. An entry is removed when the record succeeds in that process.
+    /// The process and record of each failed handler call. An entry is removed when the record succeeds in
+    /// that process.
     failing: Mutex<BTreeSet<(usize, usize)>>,
     /// Whether handlers wait before they do anything with their message.
     is_blocked: watch::Sender<bool>,
@@ -89,7 +90,8 @@ impl Application {
         lock(&self.judge)
     }
 
-    /// The offset file for a new broadcasting member. It is a copy of the previous member's file, because a simulated crash does not release the file lock.
+    /// The offset file for a new broadcasting member. It is a copy of the previous member's file, because a
+    /// simulated crash does not release the file lock.
     pub(super) fn offset_file(&self, process: usize) -> PathBuf {
         let folder = self.folder.get_or_init(|| tempdir().expect("a folder"));
         let file = |process: usize| folder.path().join(format!("{process}.json"));
@@ -212,9 +214,11 @@ impl Handler {
         Taken { message, record, offset }
     }
 
-    /// Checks a new handler call against the consumer's limits. The call counts as running until the returned value is dropped. Batch handlers are not checked, because a failed batch causes extra calls.
+    /// Checks a new handler call against the consumer's limits. The call counts as running until the returned
+    /// value is dropped. Batch handlers are not checked, because a failed batch causes extra calls.
     pub(super) fn check_limits(&self) -> Option<Arc<()>> {
-        // Before a hand-over, a key-ordered member delivers all overtaken messages at once, regardless of the rate limit.
+        // Before a hand-over, a key-ordered member delivers all overtaken messages at once, regardless of the
+        // rate limit.
         let may_exceed_rate = self.group.kind == Kind::KeyOrderedGroup;
         let call = self.group.batch.is_none().then(|| lock(&self.limits).begin(may_exceed_rate))?;
         call.map_err(|case| self.application.judge().report(Violation::Limit, case)).ok()
@@ -311,7 +315,8 @@ impl Handler {
                 application.set_fate(message, Fate::Fails(times - 1));
                 Some("no stock".into())
             }
-            // Dead-letter explicitly: ordered members retry without limit, and a service's default attempt limit takes hours to reach.
+            // Dead-letter explicitly: ordered members retry without limit, and a service's default attempt
+            // limit takes hours to reach.
             Fate::Poison if self.group.kind.is_ordered() || application.profile == Profile::Service => {
                 Some(HandlerError::dead_letter("invalid"))
             }

@@ -26,7 +26,8 @@ pub(super) const SMALL_BUFFER: usize = 32;
 /// A group member's default `handover_timeout`.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Settings that let a short schedule reach a consumer's limits. The service profile uses the defaults instead.
+/// Settings that let a short schedule reach a consumer's limits. The service profile uses the defaults
+/// instead.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tuning {
     pub(super) buffered: usize,
@@ -86,7 +87,8 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
     AnyConsumer::Group(member)
 }
 
-/// Retries `start` until it has succeeded for any consumer. Then consumes messages, and replies to requests with `replier`.
+/// Retries `start` until it has succeeded for any consumer. Then consumes messages, and replies to requests
+/// with `replier`.
 pub(super) async fn run(consumer: AnyConsumer, handler: Arc<Handler>, replier: Option<Producer>) {
     let Handler { application, process, .. } = &*handler;
     while !*application.has_started.borrow() {

@@ -69,7 +69,8 @@ impl History {
         tracing::subscriber::set_default(subscriber.with_writer(move || history.clone()).finish())
     }
 
-    /// The history of the message involved in the first violation in `lines`, as the application and the brokers saw it.
+    /// The history of the message involved in the first violation in `lines`, as the application and the
+    /// brokers saw it.
     pub(super) fn excerpt(&self, lines: &[String], brokers: &Brokers) -> Vec<String> {
         let Some(first) = lines.iter().position(|line| line.contains("VIOLATION")) else { return Vec::new() };
         let Some(message) = messages_in(&lines[first]).next() else {

@@ -1,6 +1,8 @@
-//! The invariant checker. It tracks which messages a group must, may or must not receive, for every kind of consumer. `docs/maintainers/simulation.md` defines the named invariants.
+//! The invariant checker. It tracks which messages a group must, may or must not receive, for every kind of
+//! consumer. `docs/maintainers/simulation.md` defines the named invariants.
 //!
-//! A message is identified by the index of its first record in the log, or by the number that its producer gave it.
+//! A message is identified by the index of its first record in the log, or by the number that its producer
+//! gave it.
 
 pub(super) mod bounds;
 mod duplicates;
@@ -34,9 +36,11 @@ pub(super) enum Violation {
     GoodDeadLetter,
     /// Message isolation: a healthy message was not processed in time.
     HeldUp,
-    /// Neighbour isolation: a producer or consumer failed or stalled without a fault, which suggests interference from another user of its client.
+    /// Neighbour isolation: a producer or consumer failed or stalled without a fault, which suggests
+    /// interference from another user of its client.
     Neighbour,
-    /// Transaction atomicity: a committed transaction was not delivered, an uncommitted one was delivered, or a transaction checker was called for a transaction that its process still holds open.
+    /// Transaction atomicity: a committed transaction was not delivered, an uncommitted one was delivered, or
+    /// a transaction checker was called for a transaction that its process still holds open.
     Transaction,
     /// Explained duplicates: no incident explains a duplicate.
     Duplicate,
@@ -104,7 +108,8 @@ pub(super) struct Judge {
     messages: BTreeMap<usize, Message>,
     /// The messages that must be redelivered because a reset moved the group back before them.
     replays: BTreeSet<usize>,
-    /// The records that must not be delivered because a reset skipped them. Their retry copies may still be delivered.
+    /// The records that must not be delivered because a reset skipped them. Their retry copies may still be
+    /// delivered.
     passed: BTreeSet<usize>,
     /// A description of the first violation of each kind.
     pub(super) violations: BTreeMap<Violation, String>,
@@ -131,7 +136,8 @@ impl Judge {
         self.history.note(event);
     }
 
-    /// Forgets all messages and incidents once nothing is outstanding or in flight. Any later delivery of these messages is a violation.
+    /// Forgets all messages and incidents once nothing is outstanding or in flight. Any later delivery of
+    /// these messages is a violation.
     pub(super) fn close_books(&mut self) {
         self.messages.clear();
         self.backlogs.clear();
@@ -170,7 +176,8 @@ impl Judge {
         }
     }
 
-    /// Records that a broker has stored a message. If the send's outcome was unknown, delivery is now required.
+    /// Records that a broker has stored a message. If the send's outcome was unknown, delivery is now
+    /// required.
     pub(super) fn found(&mut self, message: usize) {
         if self.messages.get(&message).is_some_and(|known| known.duty == Duty::Optional) {
             self.set_duty(message, Duty::Required);
@@ -192,7 +199,8 @@ impl Judge {
         self.backlogs.get(topic).copied().unwrap_or_default()
     }
 
-    /// Checks the failure of a call that started at `began`. It is a violation unless `explains` accepts the cause of an incident at `place`.
+    /// Checks the failure of a call that started at `began`. It is a violation unless `explains` accepts the
+    /// cause of an incident at `place`.
     pub(super) fn call_failed(
         &mut self,
         place: &Place,
@@ -261,7 +269,8 @@ impl Judge {
         known.delivery.iter_mut().for_each(|delivery| delivery.is_finished = true);
     }
 
-    /// Records that a handler call failed, so the message must be redelivered. `is_culprit` is false if another message in the batch caused the failure.
+    /// Records that a handler call failed, so the message must be redelivered. `is_culprit` is false if
+    /// another message in the batch caused the failure.
     pub(super) fn failed(&mut self, message: usize, is_culprit: bool) {
         let known = self.message(message);
         known.failures += usize::from(is_culprit);
@@ -281,7 +290,8 @@ impl Judge {
         }
     }
 
-    /// Checks that no message has more retries and dead letters than failures. `copies` yields the message number of each retry and dead letter.
+    /// Checks that no message has more retries and dead letters than failures. `copies` yields the message
+    /// number of each retry and dead letter.
     pub(super) fn check_copies(&mut self, copies: impl Iterator<Item = usize>) {
         let mut counts = BTreeMap::<usize, usize>::new();
         copies.for_each(|message| *counts.entry(message).or_default() += 1);
@@ -309,7 +319,8 @@ impl Judge {
             return;
         }
         let backlog = self.backlog(&known.topic);
-        // An undelivered message's queue is not known yet. It is checked again, against that queue's incidents, when it is processed.
+        // An undelivered message's queue is not known yet. It is checked again, against that queue's
+        // incidents, when it is processed.
         let place = known.place.clone().unwrap_or(Place::ANYWHERE);
         if Instant::now() > self.incidents.deadline(&place, known.due_since, backlog) {
             let case =

@@ -18,7 +18,8 @@ use crate::support::{group_network::Host, link::Link};
 pub(super) struct Process {
     pub(super) number: usize,
     pub(super) host: Host,
-    /// The bandwidth-limited link, in the service and slow-cluster schedules. Only a service's processes have `producers`.
+    /// The bandwidth-limited link, in the service and slow-cluster schedules. Only a service's processes have
+    /// `producers`.
     pub(super) link: Option<Link>,
     pub(super) producers: Option<Arc<Producers>>,
     pub(super) client: Client,

@@ -1,4 +1,5 @@
-//! A service's producers: plain sends, `submit`, transactions and requests. They report each outcome to the invariant checker.
+//! A service's producers: plain sends, `submit`, transactions and requests. They report each outcome to the
+//! invariant checker.
 
 mod transactions;
 
@@ -36,7 +37,8 @@ pub(super) struct Traffic {
     pub(super) database: Database,
     application: Arc<Application>,
     next_message: AtomicUsize,
-    /// The earliest time for the next message with a slow handler. More frequent slow messages would occupy all handlers.
+    /// The earliest time for the next message with a slow handler. More frequent slow messages would occupy
+    /// all handlers.
     next_slow_message: Mutex<Instant>,
 }
 

@@ -32,7 +32,8 @@ pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
     assert!(failures.is_empty(), "{} schedules fail:\n\n{}", failures.len(), failures.join("\n\n"));
 }
 
-/// Formats the violations, the replay command, and the history of the first affected message. Writes the full history to a file.
+/// Formats the violations, the replay command, and the history of the first affected message. Writes the full
+/// history to a file.
 pub(super) fn report(schedule: &Schedule, outcome: &Outcome) -> String {
     let Schedule { kind, seed, .. } = schedule;
     let test = test_name();
@@ -57,7 +58,8 @@ fn test_name() -> String {
     thread::current().name().expect("the thread of a test has its name").to_owned()
 }
 
-/// Checks that `test` produces the same history whether its seeds run in one process or, as with the replay command, each in its own.
+/// Checks that `test` produces the same history whether its seeds run in one process or, as with the replay
+/// command, each in its own.
 fn assert_replays(test: &str) {
     let seeds = seeds(2);
     let together = history_of(test, seeds.clone());

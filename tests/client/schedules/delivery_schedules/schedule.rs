@@ -47,7 +47,8 @@ pub(super) enum Profile {
     Brokers,
     /// One group with two topics and small limits, whose members join and leave within milliseconds.
     Members {
-        /// No member crashes and no request fails, so no duplicates are allowed. Handlers may still fail, notifications may be lost and routes may be stale.
+        /// No member crashes and no request fails, so no duplicates are allowed. Handlers may still fail,
+        /// notifications may be lost and routes may be stale.
         is_graceful: bool,
     },
     /// Processes with all roles and default settings, for hours or days.
@@ -88,7 +89,8 @@ impl Kind {
     /// The kinds that differ in how they treat brokers.
     pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
 
-    /// Whether only one consumer runs at a time, so that a new one replaces it. These kinds also create no dead letters.
+    /// Whether only one consumer runs at a time, so that a new one replaces it. These kinds also create no
+    /// dead letters.
     pub(super) const fn is_alone(self) -> bool {
         matches!(self, Self::Pull | Self::Broadcast)
     }
@@ -134,7 +136,8 @@ pub(super) enum Defect {
     DeadLettersOfSuccesses,
     /// Members run one handler at a time.
     OneHandler,
-    /// A second consumer of the same client receives messages only while the member's handlers are not blocked.
+    /// A second consumer of the same client receives messages only while the member's handlers are not
+    /// blocked.
     SharedHandlers,
     /// Members are concurrent although the order matters.
     NoOrder,
@@ -199,12 +202,14 @@ pub(super) enum Step {
     RefuseSendBacks(SendBacks),
     /// Sets the group's `retryQueueNums` on all brokers.
     RetryQueues(u32),
-    /// An ordered member of the group has left a lock at each broker, as in a rollout. Brokers may or may not allow a checked send-back.
+    /// An ordered member of the group has left a lock at each broker, as in a rollout. Brokers may or may not
+    /// allow a checked send-back.
     ForeignLocks,
     Reset(Reset),
     /// A handler hangs until more messages of its queue are processed than a buffer holds.
     Hang,
-    /// While the group's handlers are blocked, a second consumer of a member's client reads a backlog of another topic. That consumer then stays alive with a full buffer.
+    /// While the group's handlers are blocked, a second consumer of a member's client reads a backlog of
+    /// another topic. That consumer then stays alive with a full buffer.
     Neighbour,
     /// Each response takes this time.
     RoundTrip(Duration),
@@ -236,7 +241,8 @@ pub(super) struct Election {
 pub(super) struct Reset {
     pub(super) state: QueueState,
     pub(super) is_forward: bool,
-    /// Whether the broker pushes the reset to the members, as in version 4 or with `useServerSideResetOffset=false`.
+    /// Whether the broker pushes the reset to the members, as in version 4 or with
+    /// `useServerSideResetOffset=false`.
     pub(super) is_pushed: bool,
 }
 
@@ -256,7 +262,8 @@ pub(super) enum QueueState {
     Stopped,
 }
 
-/// A class of events that a schedule adds to the usual membership changes, handler failures and network faults.
+/// A class of events that a schedule adds to the usual membership changes, handler failures and network
+/// faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hazard {
     Start,

@@ -1,4 +1,5 @@
-//! Everything that a seed decides besides the steps: the runtime, the clients' ids and wall clock, and a random stream for each actor.
+//! Everything that a seed decides besides the steps: the runtime, the clients' ids and wall clock, and a
+//! random stream for each actor.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
@@ -12,9 +13,11 @@ pub(super) const START_MS: i64 = 1_800_000_000_000;
 
 /// Calls `run` in the context of a new runtime with paused time.
 ///
-/// If `RUSTFLAGS` overrides the flags in `.cargo/config.toml`, the simulation still runs but is not reproducible.
+/// If `RUSTFLAGS` overrides the flags in `.cargo/config.toml`, the simulation still runs but is not
+/// reproducible.
 pub(crate) fn with_runtime<T>(seed: u64, run: impl FnOnce(&Runtime) -> T) -> T {
-    // The clients draw from the thread's generator. Calling `seed_once` first keeps the first cluster from reseeding it.
+    // The clients draw from the thread's generator. Calling `seed_once` first keeps the first cluster from
+    // reseeding it.
     seed_once();
     fastrand::seed(seed);
     let runtime = paused_runtime(seed);
@@ -37,7 +40,8 @@ pub(crate) fn paused_runtime(seed: u64) -> Runtime {
     builder.enable_time().start_paused(true).build().expect("a runtime")
 }
 
-/// One actor's random number stream. It is unaffected if another actor draws more or fewer numbers, for example after a client fix.
+/// One actor's random number stream. It is unaffected if another actor draws more or fewer numbers, for
+/// example after a client fix.
 pub(crate) fn stream(seed: u64, actor: impl Hash) -> Rng {
     Rng::with_seed(BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, actor)))
 }

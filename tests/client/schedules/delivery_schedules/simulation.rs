@@ -1,6 +1,8 @@
 //! Runs a schedule's steps, and tells the invariant checker what each step requires and excuses.
 //!
-//! Failures that no client could prevent are either not generated or excused, as the comments at those steps explain. Routes list all brokers even while a master is down, because a group whose only offsets are on an unlisted broker would look new.
+//! Failures that no client could prevent are either not generated or excused, as the comments at those steps
+//! explain. Routes list all brokers even while a master is down, because a group whose only offsets are on an
+//! unlisted broker would look new.
 
 mod audit;
 mod control;
@@ -184,7 +186,8 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    /// Starts the members profile, whose steps begin at once. All queues are new, so every message must be delivered.
+    /// Starts the members profile, whose steps begin at once. All queues are new, so every message must be
+    /// delivered.
     fn start_members(&mut self) {
         for (topic, broker) in [("orders", "a"), ("orders", "a"), ("orders", "b"), ("refunds", "b")] {
             self.add_queue(topic, broker);
@@ -217,7 +220,9 @@ impl<'a> Simulation<'a> {
         let mut brokers = self.cluster.brokers();
         for &message in &messages {
             brokers.log[message].stored_ms -= 2 * UPTIME_MS;
-            // Old messages are allowed after a start with faults, which may be unsure of its offset, and after a late start, which rewinds by its delay. POP is documented to start with the last message.
+            // Old messages are allowed after a start with faults, which may be unsure of its offset, and
+            // after a late start, which rewinds by its delay. POP is documented to start with the last
+            // message.
             let is_last_of_pop = self.schedule.kind.is_pop() && messages.last() == Some(&message);
             if matches!(self.schedule.start, Start::Quiet | Start::Racing) && !is_last_of_pop {
                 self.application.judge().set_duty(message, Duty::Forbidden(Violation::Old));
@@ -354,7 +359,8 @@ impl<'a> Simulation<'a> {
         self.heal_after(time, move || cluster.brokers().broker_mut("d").lacks_group = false);
     }
 
-    /// Expires a queue's oldest messages. They no longer have to be delivered, unless the broker holds a retry copy.
+    /// Expires a queue's oldest messages. They no longer have to be delivered, unless the broker holds a
+    /// retry copy.
     fn expire(&self, name: &MessageQueue, count: usize) {
         let (mut brokers, mut judge) = (self.cluster.brokers(), self.application.judge());
         let queue = brokers.queue(name);
@@ -379,7 +385,8 @@ impl<'a> Simulation<'a> {
         self.queues.iter().for_each(|queue| brokers.lock_for_ordered_member(GROUP, queue.broker()));
     }
 
-    /// Changes `retryQueueNums` while no message is failing, because a client cannot notice the change until it rereads the settings.
+    /// Changes `retryQueueNums` while no message is failing, because a client cannot notice the change until
+    /// it rereads the settings.
     async fn set_retry_queues(&mut self, count: u32) {
         self.settle().await;
         for queue in &self.queues {
@@ -388,7 +395,8 @@ impl<'a> Simulation<'a> {
         sleep(11 * SECOND).await;
     }
 
-    /// Ends the faults, and waits until nothing is outstanding and the group has committed a new message in each queue. Reports whatever remains as violations.
+    /// Ends the faults, and waits until nothing is outstanding and the group has committed a new message in
+    /// each queue. Reports whatever remains as violations.
     async fn settle(&mut self) {
         self.end_faults().await;
         let limit = if self.schedule.profile == Profile::Brokers { 180 } else { 120 } * SECOND;
@@ -396,7 +404,8 @@ impl<'a> Simulation<'a> {
         self.report_debts();
     }
 
-    /// Waits for faults and shutdowns to finish. Then stores a message in each queue, to prove that its owner is reading it.
+    /// Waits for faults and shutdowns to finish. Then stores a message in each queue, to prove that its owner
+    /// is reading it.
     async fn end_faults(&mut self) {
         take(&mut self.healing).join_all().await;
         take(&mut self.leaving).join_all().await;
@@ -431,7 +440,8 @@ impl<'a> Simulation<'a> {
         let consumers = self.processes.iter().flat_map(|process| &process.consumers);
         let assigned = Vec::from_iter(consumers.flat_map(|consumer| consumer.assignment()));
         for group in self.schedule.groups() {
-            // The brokers profile changes the number of retry queues, which leaves some of them without a reader.
+            // The brokers profile changes the number of retry queues, which leaves some of them without a
+            // reader.
             let retry_topic = format!("%RETRY%{}", group.name);
             let is_retry =
                 |topic: &str| self.schedule.profile != Profile::Brokers && topic.starts_with(&retry_topic);

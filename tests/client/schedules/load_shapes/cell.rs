@@ -188,7 +188,8 @@ impl Running {
         Steady { p90: delays[delays.len() * 9 / 10], requests, trail: SECOND / RATE * lag / messages }
     }
 
-    /// Stores `messages` in each of `busy` queues. Returns the consumption rate relative to Java's, which is limited by the round trip or by an ordered handler.
+    /// Stores `messages` in each of `busy` queues. Returns the consumption rate relative to Java's, which is
+    /// limited by the round trip or by an ordered handler.
     pub(super) async fn backlog(&self, busy: u32, messages: usize) -> f64 {
         sleep(SECOND).await;
         let began = Instant::now();

@@ -1,4 +1,5 @@
-//! The invariant checker for sends under failures and overload. It sees only the public API's results and the requests that brokers received.
+//! The invariant checker for sends under failures and overload. It sees only the public API's results and the
+//! requests that brokers received.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub(super) enum Rule {
     StallRepeatsNothing,
     /// No hedged request goes to a broker that is evidently just as slow as the first.
     NoCopyToSlowBroker,
-    /// A send succeeds if another broker is healthy, if the fault ends well before its deadline, or if a steady load is below capacity and leaves time for each response.
+    /// A send succeeds if another broker is healthy, if the fault ends well before its deadline, or if a
+    /// steady load is below capacity and leaves time for each response.
     NoNeedlessFailure,
     /// On a saturated link, at least half of the failures are `NotSent`.
     WaitingWorkIsWithdrawn,
@@ -31,7 +33,8 @@ pub(super) enum Rule {
     NoEarlyEnd,
     /// No send outlasts its deadline.
     NoLateEnd,
-    /// A key's confirmed messages are stored in order, and none overtakes a failed message unless the application resumes the key.
+    /// A key's confirmed messages are stored in order, and none overtakes a failed message unless the
+    /// application resumes the key.
     KeysKeepOrder,
     /// Under sustained overload with time for each response, goodput is at least 80 % of the capacity.
     CapacityIsUsed,
@@ -140,7 +143,8 @@ impl Judge<'_> {
         })
     }
 
-    /// The age at `now` of the oldest send still waiting for `broker`, ignoring sends that a later response has overtaken. Zero if there is none.
+    /// The age at `now` of the oldest send still waiting for `broker`, ignoring sends that a later response
+    /// has overtaken. Zero if there is none.
     fn evident_delay(&self, broker: &str, now: Duration) -> Duration {
         let requests = self.calls.iter().flat_map(|call| call.requests.iter().map(move |it| (call, it)));
         let (answered, waiting): (Vec<_>, Vec<_>) =
@@ -303,9 +307,11 @@ fn lists_its_requests(call: &Call) -> bool {
     call.requests.iter().filter(|request| call.attempt_of(request).is_none()).count() <= left_out
 }
 
-/// Timer tolerance: the link's and the client's timers round up to a millisecond, and the two runtimes alternate in 1 ms steps.
+/// Timer tolerance: the link's and the client's timers round up to a millisecond, and the two runtimes
+/// alternate in 1 ms steps.
 const ROUNDING: Duration = Duration::from_millis(3);
 /// The producer begins no further attempt this close to the deadline.
 const LAST_MOMENT: Duration = Duration::from_millis(50);
-/// With fewer failures, the `NotSent` ratio is meaningless: the sockets alone hold a dozen requests, which cannot be withdrawn.
+/// With fewer failures, the `NotSent` ratio is meaningless: the sockets alone hold a dozen requests, which
+/// cannot be withdrawn.
 const MIN_FAILURES: usize = 24;

@@ -1,4 +1,5 @@
-//! The load generator. With one task per call it is open-loop: each call starts on schedule, whether or not earlier calls have finished.
+//! The load generator. With one task per call it is open-loop: each call starts on schedule, whether or not
+//! earlier calls have finished.
 
 use std::sync::{
     Arc,
@@ -26,8 +27,8 @@ use crate::support::{
 
 /// The queues of `orders` at each broker.
 pub(super) const QUEUES: u32 = 2;
-/// The sharding keys, which calls use in turn. Successive letters have successive hashes, so twelve load the queues of one to
-/// three brokers equally.
+/// The sharding keys, which calls use in turn. Successive letters have successive hashes, so twelve load the
+/// queues of one to three brokers equally.
 pub(super) const KEYS: usize = 12;
 
 /// Makes the calls of `schedule` with `client`. Replies go to `requester`.

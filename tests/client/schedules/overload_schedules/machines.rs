@@ -1,6 +1,8 @@
-//! Runs the client and the cluster in separate runtimes, so that the cluster keeps running while the client stalls.
+//! Runs the client and the cluster in separate runtimes, so that the cluster keeps running while the client
+//! stalls.
 //!
-//! Each runtime has its own paused clock. They alternate on one thread, a millisecond at a time. That doubles the cost of a run, so schedules without a stall use a single runtime.
+//! Each runtime has its own paused clock. They alternate on one thread, a millisecond at a time. That doubles
+//! the cost of a run, so schedules without a stall use a single runtime.
 
 use std::{io, ptr, sync::Arc, time::Duration};
 
@@ -56,7 +58,8 @@ impl<'a> Machines<'a> {
         }
     }
 
-    /// Runs only the cluster for `time`. The client then resumes in the worst order: its expired timers fire before it reads the responses in its sockets.
+    /// Runs only the cluster for `time`. The client then resumes in the worst order: its expired timers fire
+    /// before it reads the responses in its sockets.
     pub(super) fn stall_client(&mut self, time: Duration) {
         assert!(!ptr::eq(self.client, self.cluster), "a stall needs two runtimes");
         self.client.block_on(async {

@@ -33,7 +33,8 @@ pub(super) struct SeenRequest {
     /// An upper bound on when the client started the attempt.
     pub(super) began: Duration,
     arrived: Duration,
-    /// When the response reached the client's socket. [`Duration::MAX`] if the connection ended before the broker responded.
+    /// When the response reached the client's socket. [`Duration::MAX`] if the connection ended before the
+    /// broker responded.
     pub(super) answered: Duration,
     status: Option<i32>,
 }
@@ -61,7 +62,8 @@ pub(super) fn add_requests(calls: &mut [Call], exchanges: &[Exchange], start: In
     }
 }
 
-/// Whether a message has failed because of an earlier one with its key. The rules apply to that earlier failure.
+/// Whether a message has failed because of an earlier one with its key. The rules apply to that earlier
+/// failure.
 pub(super) fn is_paused(error: &SendError) -> bool {
     matches!(error.kind(), SendErrorKind::KeyPaused { .. })
 }
@@ -81,7 +83,8 @@ impl Call {
         self.requests.iter().filter(|it| it.is_stored()).map(|it| it.answered).min()
     }
 
-    /// Refines the requests' start times from their attempts' durations. On a saturated link, a request arrives long after its attempt started.
+    /// Refines the requests' start times from their attempts' durations. On a saturated link, a request
+    /// arrives long after its attempt started.
     pub(super) fn backdate_requests(&mut self) {
         // A call of `request` outlasts its send, which ends with the response to the last attempt.
         let last = self.attempts().last().and_then(|last| self.requests.iter().find(|it| it.is_of(last)));

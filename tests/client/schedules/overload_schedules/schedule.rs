@@ -1,4 +1,5 @@
-//! An overload schedule: a load, a cluster and one fault (`Trouble`), and the times derived from them. Times count from the start of the simulation.
+//! An overload schedule: a load, a cluster and one fault (`Trouble`), and the times derived from them. Times
+//! count from the start of the simulation.
 
 use std::time::Duration;
 
@@ -141,7 +142,8 @@ impl Schedule {
         }
     }
 
-    /// The same schedule with one broker, if this schedule has two identical brokers and its fault ends within the timeout.
+    /// The same schedule with one broker, if this schedule has two identical brokers and its fault ends
+    /// within the timeout.
     pub(super) fn without_second_broker(&self) -> Option<Self> {
         let delay = if let Trouble::Slow(delay) = self.trouble { delay } else { Duration::ZERO };
         (self.brokers == 2 && self.trouble != Trouble::OneFrozen && self.length.max(delay) < self.timeout)
@@ -174,7 +176,8 @@ impl Schedule {
                 let utilisation = match (self.kind, bottleneck) {
                     // Each refusal leaves its whole queue idle for a round trip.
                     (Kind::SubmitWithKeys, Bottleneck::RefusingBrokers) => 0.8,
-                    // `submit` sheds no load, and its windows leave brokers idle for a part of each round trip.
+                    // `submit` sheds no load, and its windows leave brokers idle for a part of each round
+                    // trip.
                     (Kind::Submit | Kind::SubmitWithKeys, _) => 0.85,
                     _ => 1.0,
                 };
@@ -193,7 +196,8 @@ impl Schedule {
         self.ends() + drain + self.time_to_notice()
     }
 
-    /// The time allowed for the client to notice that a fault has ended: one backoff, plus round trips for a route lookup and for the waiting sends.
+    /// The time allowed for the client to notice that a fault has ended: one backoff, plus round trips for a
+    /// route lookup and for the waiting sends.
     pub(super) fn time_to_notice(&self) -> Duration {
         SECOND + 4 * self.round_trip
     }
@@ -205,7 +209,8 @@ impl Schedule {
         bottleneck != Bottleneck::RefusingBrokers && !self.kind.is_submitted()
     }
 
-    /// The start time of each call. Calls start at random times within evenly spaced slots, so that randomness alone causes no overload.
+    /// The start time of each call. Calls start at random times within evenly spaced slots, so that
+    /// randomness alone causes no overload.
     pub(super) fn call_times(&self) -> Vec<Duration> {
         if let Trouble::Steady(workload) = self.trouble {
             // Evenly spaced calls need not wait for each other below the capacity, so the limit is sharp.

@@ -65,7 +65,8 @@ impl Workload {
         of_link.min(f64::from(permits) / held.as_secs_f64())
     }
 
-    /// The part of the capacity that this kind of send can use. `submit`'s window grows only if responses take at most a quarter of the timeout. With slower responses, its initial size also limits the rate.
+    /// The part of the capacity that this kind of send can use. `submit`'s window grows only if responses
+    /// take at most a quarter of the timeout. With slower responses, its initial size also limits the rate.
     pub(super) fn usable_capacity(&self, schedule: &Schedule) -> f64 {
         let capacity = self.capacity(schedule);
         let needed = self.time_needed(schedule);

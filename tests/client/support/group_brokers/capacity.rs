@@ -1,6 +1,8 @@
 //! How long a request waits at a server that is frozen, or has a limited capacity.
 //!
-//! Each request code has its own wait queue, just as brokers have separate thread pools for sends, pulls and heartbeats. A broker with a backlog of sends therefore still responds to a probe at once, whereas a frozen broker does not.
+//! Each request code has its own wait queue, just as brokers have separate thread pools for sends, pulls and
+//! heartbeats. A broker with a backlog of sends therefore still responds to a probe at once, whereas a frozen
+//! broker does not.
 
 use std::{collections::BTreeMap, time::Duration};
 

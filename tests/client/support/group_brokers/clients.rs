@@ -106,7 +106,8 @@ impl Brokers {
         }
     }
 
-    /// Unregisters the clients of closed connections. A producer also loses its reply connection, even if that is newer.
+    /// Unregisters the clients of closed connections. A producer also loses its reply connection, even if
+    /// that is newer.
     pub(crate) fn forget_clients(&mut self, has_ended: impl Fn(&Caller) -> bool) {
         for (_, producer) in self.producers.extract_if(.., |_, it| has_ended(&it.caller)) {
             self.reply_connections.remove(&(producer.caller.server.broker, producer.id));

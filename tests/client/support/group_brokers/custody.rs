@@ -1,4 +1,5 @@
-//! Records which host has held each message, and for how long. Only a fault at that place and time can explain a duplicate.
+//! Records which host has held each message, and for how long. Only a fault at that place and time can
+//! explain a duplicate.
 
 use std::{collections::BTreeMap, ops::Range};
 

@@ -1,4 +1,5 @@
-//! Ordered POP: a queue is blocked while any message of its last response is unacked and still invisible. The committed offset is the offset of the first unacked message.
+//! Ordered POP: a queue is blocked while any message of its last response is unacked and still invisible. The
+//! committed offset is the offset of the first unacked message.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,7 +28,8 @@ impl OrderedDelivery {
 }
 
 impl Brokers {
-    /// If an ordered POP has to wait, returns the end of that wait and the notification that can end it early.
+    /// If an ordered POP has to wait, returns the end of that wait and the notification that can end it
+    /// early.
     pub(super) fn hold_in_order(
         &self,
         broker: &str,

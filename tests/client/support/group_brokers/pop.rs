@@ -1,4 +1,5 @@
-//! Unordered POP: the committed offset advances on delivery, and a message that is not acked in time is copied to a retry topic.
+//! Unordered POP: the committed offset advances on delivery, and a message that is not acked in time is
+//! copied to a retry topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,7 +42,8 @@ impl Brokers {
         !self.leases.is_empty()
     }
 
-    /// If no message is available for a POP, returns the end of its wait and the notification that can end it early.
+    /// If no message is available for a POP, returns the end of its wait and the notification that can end it
+    /// early.
     pub(crate) fn hold_pop(
         &mut self,
         broker: &str,
@@ -99,7 +101,8 @@ impl Brokers {
         self.queues.keys().filter(is_read).cloned().collect()
     }
 
-    /// The offset for the next POP, after applying any reset and clamping to the queue's range. For a broker, the "latest" position is the last message.
+    /// The offset for the next POP, after applying any reset and clamping to the queue's range. For a broker,
+    /// the "latest" position is the last message.
     pub(super) fn pop_offset(&mut self, name: &MessageQueue, from_first: bool) -> usize {
         let queue = self.queue(name);
         let end = queue.records.len();
@@ -141,7 +144,8 @@ impl Brokers {
         }
     }
 
-    /// Ends at most one lease. In paused time, an extension and a POP after a reset can produce identical handles.
+    /// Ends at most one lease. In paused time, an extension and a POP after a reset can produce identical
+    /// handles.
     fn end_lease(&mut self, handle: &Handle) {
         if let Some(index) = self.leases.iter().position(|lease| lease.handle == *handle) {
             self.log[self.leases.remove(index).record].committed_at = Some(Instant::now());

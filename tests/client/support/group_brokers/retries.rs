@@ -1,4 +1,5 @@
-//! How brokers handle a failed message: as a send-back, or as a copy sent to the group's retry topic or dead-letter queue.
+//! How brokers handle a failed message: as a send-back, or as a copy sent to the group's retry topic or
+//! dead-letter queue.
 //!
 //! A copy can be pulled at once, whatever its delay, unless a test sets [`Brokers::delays_copies`].
 
@@ -18,7 +19,8 @@ pub(crate) enum SendBacks {
     Accepted,
     /// The broker's store refuses send-backs.
     Refused,
-    /// `brokerPermission=4`: the broker refuses send-backs, and routes show its queues as read-only. It still stores copies of failed messages.
+    /// `brokerPermission=4`: the broker refuses send-backs, and routes show its queues as read-only. It still
+    /// stores copies of failed messages.
     ReadOnly,
 }
 
@@ -91,7 +93,8 @@ impl Brokers {
         queue.records[queue.first..].contains(&index)
     }
 
-    /// Handles a failed message's copy as an ordinary send, which creates a missing topic. The `RECORD` property identifies the original.
+    /// Handles a failed message's copy as an ordinary send, which creates a missing topic. The `RECORD`
+    /// property identifies the original.
     pub(super) fn send_copy(&mut self, broker: &str, request: &Command) -> Response {
         let (topic, properties) = (text(request, "b"), text(request, "i"));
         let properties = decode_properties(&properties);

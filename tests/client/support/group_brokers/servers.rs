@@ -141,7 +141,8 @@ impl Brokers {
         settings.is_unlisted = false;
     }
 
-    /// Makes the replica the master. The stopped master returns as its replica. Returns the records that are lost.
+    /// Makes the replica the master. The stopped master returns as its replica. Returns the records that are
+    /// lost.
     pub(crate) fn elect(&mut self, broker: &str) -> Vec<usize> {
         let mut lost = Vec::new();
         for (_, queue) in self.queues_at(broker) {

@@ -38,7 +38,8 @@ impl Brokers {
         status(0, "")
     }
 
-    /// Runs one round of checks on each running master. A check counts towards the limit even if the group has no producer there.
+    /// Runs one round of checks on each running master. A check counts towards the limit even if the group
+    /// has no producer there.
     pub(crate) fn check_transactions(&mut self) {
         for (offset, mut half) in std::mem::take(&mut self.half_messages) {
             if !self.broker(half.record.queue.broker()).is_master_down

@@ -13,7 +13,8 @@ use crate::apache::{
 };
 
 impl Cluster {
-    /// Waits until the controller could elect any of the brokers, which are all called `name`. Returns the index of the master.
+    /// Waits until the controller could elect any of the brokers, which are all called `name`. Returns the
+    /// index of the master.
     ///
     /// # Errors
     ///
@@ -32,7 +33,8 @@ impl Cluster {
         self.wait_for_master()
     }
 
-    /// Waits until one of the brokers, which all have the same name, is registered as the master. Returns its index.
+    /// Waits until one of the brokers, which all have the same name, is registered as the master. Returns its
+    /// index.
     ///
     /// # Errors
     ///

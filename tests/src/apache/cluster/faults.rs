@@ -31,7 +31,8 @@ impl Cluster {
         self.member(member).process().kill()
     }
 
-    /// Shuts `member` down with SIGTERM, and waits for it to exit. A broker leaves the routes at once, and exits after about 10 seconds.
+    /// Shuts `member` down with SIGTERM, and waits for it to exit. A broker leaves the routes at once, and
+    /// exits after about 10 seconds.
     ///
     /// # Errors
     ///
@@ -44,8 +45,9 @@ impl Cluster {
         self.member(member).process().terminate()
     }
 
-    /// Starts `member` again on its files and its port, and waits until it responds. A broker may take another 10
-    /// seconds to register; [`create_topic`](Self::create_topic) and [`dump`](Self::dump) wait for that.
+    /// Starts `member` again on its files and its port, and waits until it responds. A broker may take
+    /// another 10 seconds to register; [`create_topic`](Self::create_topic) and [`dump`](Self::dump) wait for
+    /// that.
     ///
     /// # Errors
     ///
@@ -58,9 +60,9 @@ impl Cluster {
         self.start_again(member, NewAddress::Same)
     }
 
-    /// Kills `member`, starts it again on its files and another port of `ip`, a loopback address, and waits until it responds there.
-    /// A broker may take another 10 seconds to register, as after [`restart`](Self::restart). Other members continue to use the old
-    /// address of a name server.
+    /// Kills `member`, starts it again on its files and another port of `ip`, a loopback address, and waits
+    /// until it responds there. A broker may take another 10 seconds to register, as after
+    /// [`restart`](Self::restart). Other members continue to use the old address of a name server.
     ///
     /// # Errors
     ///

@@ -11,7 +11,8 @@ use crate::apache::{
     wait::wait_for,
 };
 
-/// A running proxy in cluster mode. It listens on all addresses, which cannot be configured. Dropping it kills the process.
+/// A running proxy in cluster mode. It listens on all addresses, which cannot be configured. Dropping it
+/// kills the process.
 #[derive(Debug)]
 pub struct Proxy {
     // The folder must be dropped last.
@@ -37,7 +38,8 @@ impl Cluster {
         self.start_proxy_with(&[])
     }
 
-    /// Starts a proxy with extra `settings`. A name that contains a dot is a Java system property. A proxy with access control counts as ready once it demands a user name.
+    /// Starts a proxy with extra `settings`. A name that contains a dot is a Java system property. A proxy
+    /// with access control counts as ready once it demands a user name.
     ///
     /// # Errors
     ///

@@ -22,9 +22,12 @@ pub struct QueueData {
 }
 
 impl Cluster {
-    /// Waits until every name server's route for `topic` lists all brokers, each with settings that satisfy `expected`.
+    /// Waits until every name server's route for `topic` lists all brokers, each with settings that satisfy
+    /// `expected`.
     ///
-    /// A name server ignores a registration whose data version is unchanged, and a broker that changes two topics at once can give both changes the same version. The old settings would then stay in the route, so this method makes the brokers register again.
+    /// A name server ignores a registration whose data version is unchanged, and a broker that changes two
+    /// topics at once can give both changes the same version. The old settings would then stay in the route,
+    /// so this method makes the brokers register again.
     ///
     /// # Errors
     ///
@@ -57,7 +60,8 @@ impl Cluster {
         })
     }
 
-    /// Removes the running master with this `index` and `name` from the routes until it registers again, as a restart of the name servers does.
+    /// Removes the running master with this `index` and `name` from the routes until it registers again, as a
+    /// restart of the name servers does.
     ///
     /// # Errors
     ///
@@ -85,7 +89,8 @@ impl Cluster {
         })
     }
 
-    /// Makes the brokers register all topics under a new data version, by setting their permission to read and write. Brokers that are still starting are skipped.
+    /// Makes the brokers register all topics under a new data version, by setting their permission to read
+    /// and write. Brokers that are still starting are skipped.
     ///
     /// # Errors
     ///

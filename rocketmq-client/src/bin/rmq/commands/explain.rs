@@ -107,7 +107,8 @@ fn is_page(file: &Path) -> bool {
     file.extension().is_some_and(|end| end.eq_ignore_ascii_case("html") || end.eq_ignore_ascii_case("htm"))
 }
 
-/// Reads to the end or to Ctrl-C. Standard input may never end, so its new groups are announced on standard error.
+/// Reads to the end or to Ctrl-C. Standard input may never end, so its new groups are announced on standard
+/// error.
 async fn read_until_interrupted(
     inputs: Vec<PathBuf>,
     analysis: LogAnalysis,

@@ -86,7 +86,8 @@ impl<'a> AccessKeys<'a> {
     }
 }
 
-/// The secret key in a file, without white space around it: `echo key > file` in `cmd` writes a blank after it.
+/// The secret key in a file, without white space around it: `echo key > file` in `cmd` writes a blank after
+/// it.
 fn secret_in(path: &Path) -> Result<String, CommandError> {
     // The path is not shown, since people pass the secret itself by mistake.
     let name = "the file given to --secret-key-file";

@@ -22,7 +22,8 @@ pub(crate) struct NetworkArgs {
     pub(crate) socks5: Option<ProxyText>,
 }
 
-/// The value of `--socks5`. It is parsed later, because an error of the argument parser would contain the password.
+/// The value of `--socks5`. It is parsed later, because an error of the argument parser would contain the
+/// password.
 #[derive(Clone)]
 pub(crate) struct ProxyText(pub(crate) String);
 

@@ -6,8 +6,8 @@ use rocketmq_transport::Excerpt;
 use super::args::ConnectArgs;
 
 impl ConnectArgs {
-    /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and URLs are left out, since people
-    /// pass reports on.
+    /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and
+    /// URLs are left out, since people pass reports on.
     pub(crate) fn add_to_commands(&self, text: &str) -> String {
         let name_servers = self.name_servers.namesrv.iter().flat_map(|peers| &peers.0);
         let name_servers = Vec::from_iter(name_servers.map(ToString::to_string)).join(",");

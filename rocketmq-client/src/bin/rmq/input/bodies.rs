@@ -103,7 +103,8 @@ impl Input {
 
     /// The next body and its position, from 0; none at the end. An error is the last item.
     ///
-    /// A body counts as taken only when it is returned. Cancelling drops a line that waits for the rate limit.
+    /// A body counts as taken only when it is returned. Cancelling drops a line that waits for the rate
+    /// limit.
     pub(crate) async fn next(&self) -> Option<io::Result<(u64, InputLine)>> {
         match &self.source {
             InputSource::Repeat { body, count } => {
@@ -142,7 +143,8 @@ impl Input {
                 InputEnd { taken, left: Some(count - taken) }
             }
             InputSource::Lines(lines) => {
-                // If the lock is held, a worker waits for a line or holds one. The cancellation releases the lock.
+                // If the lock is held, a worker waits for a line or holds one. The cancellation releases the
+                // lock.
                 let complete = lines.try_lock().is_ok_and(|lines| lines.is_closed() && lines.is_empty());
                 self.ended.cancel();
                 InputEnd { taken: self.taken.load(Relaxed), left: complete.then_some(0) }

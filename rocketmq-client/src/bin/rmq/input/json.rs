@@ -35,7 +35,8 @@ impl IgnoredMembers {
 struct Members(Map<String, Value>);
 
 impl Members {
-    /// Reads the member with one of `names`, in any case and with or without `_` and `-`. Null counts as missing.
+    /// Reads the member with one of `names`, in any case and with or without `_` and `-`. Null counts as
+    /// missing.
     fn take<T: DeserializeOwned>(&mut self, names: &[&str]) -> Result<Option<T>, String> {
         let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
         let is_named = |key: &&String| names.iter().any(|name| plain(name) == plain(key));

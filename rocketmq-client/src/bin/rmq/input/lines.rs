@@ -43,8 +43,8 @@ pub(crate) enum LineFormat {
     },
 }
 
-/// Starts to read the lines of the file at `path`; `-` is standard input. A file that cannot be opened is an error
-/// here.
+/// Starts to read the lines of the file at `path`; `-` is standard input. A file that cannot be opened is an
+/// error here.
 pub(crate) fn read(
     path: &Path,
     format: LineFormat,
@@ -64,8 +64,8 @@ pub(crate) fn read(
         thread.spawn(move || send_lines(reader, &format, &sender))
     };
     match started {
-        // The thread ends with its input or with the receiver. The exit of the process does not wait for it, since a
-        // read from a terminal cannot be interrupted.
+        // The thread ends with its input or with the receiver. The exit of the process does not wait for it,
+        // since a read from a terminal cannot be interrupted.
         Ok(_) => Ok(lines),
         Err(error) => Err(CommandError::failed(format_args!("the input thread cannot be started: {error}"))),
     }

@@ -81,7 +81,8 @@ impl FormatEvent<Registry, DefaultFields> for Remark {
     }
 }
 
-/// The directives of the filter; none for no log. Of two directives for the same target the later one applies.
+/// The directives of the filter; none for no log. Of two directives for the same target the later one
+/// applies.
 fn directives(verbose: u8, variable: &str) -> Option<String> {
     let level = match verbose {
         0 => None,

@@ -1,7 +1,8 @@
 use super::*;
 use crate::protocol::{java_hash::java_hash, json::JsonBody};
 
-/// A route with the brokers a to d: a and d have a master, b has only a replica, and c has an invalid address.
+/// A route with the brokers a to d: a and d have a master, b has only a replica, and c has an invalid
+/// address.
 fn route(queues: &str) -> TopicRoute {
     let text = format!(
         r#"{{"brokerDatas":[

@@ -29,7 +29,8 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
         Self { future: catch_unwind(AssertUnwindSafe(|| Box::pin(sender.in_scope(function)))), sender }
     }
 
-    /// Runs the handler for the first `len` messages of `held`. Meanwhile the supervisor keeps all of `held` from being delivered to other consumers.
+    /// Runs the handler for the first `len` messages of `held`. Meanwhile the supervisor keeps all of `held`
+    /// from being delivered to other consumers.
     pub(crate) async fn run<S: Supervisor>(
         self,
         supervisor: &S,

@@ -39,7 +39,8 @@ impl HandlerContext {
         }
     }
 
-    /// Runs the handler `process` in a span that describes the first of `messages`, and records a message trace for each of them.
+    /// Runs the handler `process` in a span that describes the first of `messages`, and records a message
+    /// trace for each of them.
     pub(super) async fn observe<E>(
         &self,
         messages: &[impl Deref<Target = ReceivedMessage>],

@@ -13,15 +13,22 @@ use rocketmq_transport::ErrorChain;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// An error returned by a [`run`](crate::MessageConsumer::run) handler, with the [`FailureAction`] to take for the message.
+/// An error returned by a [`run`](crate::MessageConsumer::run) handler, with the [`FailureAction`] to take
+/// for the message.
 ///
-/// A failed batch is [bisected](crate::MessageConsumer::run_batches) to find its bad messages. A handler that knows which messages failed can avoid these extra calls with [`for_messages`](Self::for_messages).
+/// A failed batch is [bisected](crate::MessageConsumer::run_batches) to find its bad messages. A handler that
+/// knows which messages failed can avoid these extra calls with [`for_messages`](Self::for_messages).
 ///
-/// `?` converts any error, `anyhow::Error` or string into a `HandlerError` with [`FailureAction::Retry`]. `Display` and the log show all causes.
+/// `?` converts any error, `anyhow::Error` or string into a `HandlerError` with [`FailureAction::Retry`].
+/// `Display` and the log show all causes.
 ///
-/// The action also applies when the `HandlerError` is wrapped in another error, for example by `anyhow::bail!` or a `tower` layer. The outermost action among the logged causes wins. For your own error type, only the `Display` output is logged and searched, unless `?` has converted it to a `HandlerError`. Converting with `to_string` loses the action.
+/// The action also applies when the `HandlerError` is wrapped in another error, for example by
+/// `anyhow::bail!` or a `tower` layer. The outermost action among the logged causes wins. For your own error
+/// type, only the `Display` output is logged and searched, unless `?` has converted it to a `HandlerError`.
+/// Converting with `to_string` loses the action.
 ///
-/// Like `anyhow::Error`, it does not implement [`Error`]. [`into_boxed`](Self::into_boxed) returns an error that does.
+/// Like `anyhow::Error`, it does not implement [`Error`]. [`into_boxed`](Self::into_boxed) returns an error
+/// that does.
 ///
 /// # Examples
 ///
@@ -49,7 +56,8 @@ pub struct HandlerError {
 #[derive(Clone, Debug)]
 pub(crate) struct Choice {
     pub(crate) action: FailureAction,
-    /// The messages of a batch that have failed, if the handler has named them. Ordered by their index, and not empty.
+    /// The messages of a batch that have failed, if the handler has named them. Ordered by their index, and
+    /// not empty.
     pub(crate) named: Option<Arc<[NamedFailure]>>,
 }
 
@@ -75,7 +83,10 @@ impl Choice {
 
 /// What happens to a message whose handler has failed.
 ///
-/// On the [last attempt](crate::GroupConsumerBuilder::max_attempts), every action moves the message to the dead-letter queue. For the delays of a `GroupConsumer`, see [`GroupDelivery::retry`](crate::GroupDelivery::retry) and [`retry_after`](crate::GroupDelivery::retry_after).
+/// On the [last attempt](crate::GroupConsumerBuilder::max_attempts), every action moves the message to the
+/// dead-letter queue. For the delays of a `GroupConsumer`, see
+/// [`GroupDelivery::retry`](crate::GroupDelivery::retry) and
+/// [`retry_after`](crate::GroupDelivery::retry_after).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureAction {
@@ -83,7 +94,8 @@ pub enum FailureAction {
     Retry,
     /// Redeliver the message after this delay, which is capped at 2 hours, or at 3 days in a `PopConsumer`.
     RetryAfter(Duration),
-    /// Move the message to the dead-letter queue now, like [`GroupDelivery::dead_letter`](crate::GroupDelivery::dead_letter).
+    /// Move the message to the dead-letter queue now, like
+    /// [`GroupDelivery::dead_letter`](crate::GroupDelivery::dead_letter).
     DeadLetter,
 }
 
@@ -98,13 +110,16 @@ impl HandlerError {
         Self { choice: Choice::of(FailureAction::DeadLetter), cause: cause.into() }
     }
 
-    /// Builds the result of a partially failed batch from the index and error of each failed message. **All other messages count as processed.** Returns `Ok` if `failures` is empty.
+    /// Builds the result of a partially failed batch from the index and error of each failed message. **All
+    /// other messages count as processed.** Returns `Ok` if `failures` is empty.
     ///
-    /// An ordered consumer delivers everything after the first failed message again, so its handler should stop there.
+    /// An ordered consumer delivers everything after the first failed message again, so its handler should
+    /// stop there.
     ///
     /// # Errors
     ///
-    /// Returns an error if there is any failure, with the cause and action of the lowest index. If an index is out of range, the whole batch counts as failed.
+    /// Returns an error if there is any failure, with the cause and action of the lowest index. If an index
+    /// is out of range, the whole batch counts as failed.
     ///
     /// # Examples
     ///
@@ -151,7 +166,8 @@ impl HandlerError {
         &*self.cause
     }
 
-    /// Converts this error to `tower`'s boxed error type, preserving the action: `service.map_err(HandlerError::into_boxed)`.
+    /// Converts this error to `tower`'s boxed error type, preserving the action:
+    /// `service.map_err(HandlerError::into_boxed)`.
     #[must_use]
     pub fn into_boxed(self) -> Box<dyn Error + Send + Sync> {
         Box::new(Boxed(self))
@@ -208,8 +224,9 @@ pub(super) fn choice_in_chain(error: &dyn Error) -> Choice {
 
 /// The choice of the first [`HandlerError`] that is part of the text of `error`.
 ///
-/// The `HandlerError` cannot be found by its type: `anyhow` hides it in a private wrapper, and the error of a handler only has to implement `Display`.
-/// So the error is formatted, and each `HandlerError` that takes part announces its choice.
+/// The `HandlerError` cannot be found by its type: `anyhow` hides it in a private wrapper, and the error of a
+/// handler only has to implement `Display`. So the error is formatted, and each `HandlerError` that takes
+/// part announces its choice.
 pub(super) fn choice_in(error: &dyn fmt::Display) -> Choice {
     ANNOUNCED.set(None);
     // An error that fails to format has announced what it could.

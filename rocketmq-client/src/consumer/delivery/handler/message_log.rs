@@ -1,4 +1,5 @@
-//! Rate-limited warnings about failed messages. Suppressed lines are aggregated, and written when a timer task drops its [`PendingLines`].
+//! Rate-limited warnings about failed messages. Suppressed lines are aggregated, and written when a timer
+//! task drops its [`PendingLines`].
 
 use std::{any::Any, error::Error, fmt, io, sync::Arc};
 
@@ -14,12 +15,14 @@ use crate::{
     runtime::tasks::BackgroundTasks,
 };
 
-/// Logs a consumer's failed messages. After the first few, warnings with the same text and error are aggregated into one line with a count.
+/// Logs a consumer's failed messages. After the first few, warnings with the same text and error are
+/// aggregated into one line with a count.
 #[derive(Debug)]
 pub(crate) struct MessageLog {
     /// Rate-limits the warnings about a message's first attempts.
     throttle: Throttle,
-    /// Rate-limits the warnings about later attempts. An ordered message fails once a second, which is too slow for `throttle` to aggregate.
+    /// Rate-limits the warnings about later attempts. An ordered message fails once a second, which is too
+    /// slow for `throttle` to aggregate.
     repeats: Throttle,
     group: Arc<str>,
     topic: Arc<str>,
@@ -84,7 +87,8 @@ impl MessageLog {
         }
     }
 
-    /// Writes one line. If `folded` is set, the line aggregates that many messages, and `warning` is a sample.
+    /// Writes one line. If `folded` is set, the line aggregates that many messages, and `warning` is a
+    /// sample.
     fn write(&self, text: &str, warning: &Warning, folded: Option<u64>) {
         let Warning { id, attempt, position, error, cause } = warning;
         let queue = position.as_ref().map(|(queue, _)| tracing::field::display(queue));
@@ -118,7 +122,9 @@ impl Drop for PendingLines {
 
 /// Formats an application error with its causes.
 ///
-/// The error type only has to implement `Display`. Sources can therefore be followed only for the standard library's error containers. Other types are formatted with `{:#}`, for which `anyhow` and `eyre` print the causes.
+/// The error type only has to implement `Display`. Sources can therefore be followed only for the standard
+/// library's error containers. Other types are formatted with `{:#}`, for which `anyhow` and `eyre` print the
+/// causes.
 pub(crate) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
     match as_error(error) {
         Some(error) => ErrorChain::new(&error).to_string(),

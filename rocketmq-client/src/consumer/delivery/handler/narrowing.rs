@@ -1,8 +1,12 @@
-//! Runs the handler for a batch, and bisects ("narrows down") a failed batch, so that good messages do not fail along with a bad one.
+//! Runs the handler for a batch, and bisects ("narrows down") a failed batch, so that good messages do not
+//! fail along with a bad one.
 //!
-//! The batch is halved until the bad messages are isolated. If several messages fail and none succeeds, an *outage* is assumed, and batches fail as a whole. Ordered messages behind a failed one are given back without using an attempt.
+//! The batch is halved until the bad messages are isolated. If several messages fail and none succeeds, an
+//! *outage* is assumed, and batches fail as a whole. Ordered messages behind a failed one are given back
+//! without using an attempt.
 //!
-//! A [`Search`] runs in a worker task of `run_batches`. Only the run loop owns the application's function, so the worker sends it a [`CallRequest`] for each extra call.
+//! A [`Search`] runs in a worker task of `run_batches`. Only the run loop owns the application's function, so
+//! the worker sends it a [`CallRequest`] for each extra call.
 
 use std::{collections::BTreeSet, fmt, iter, ops::Deref, sync::Arc, time::Duration};
 
@@ -28,7 +32,8 @@ use crate::{
 pub(crate) struct Narrowing<F> {
     /// Asks the run loop to call the application's function on behalf of a worker.
     requests: mpsc::UnboundedSender<CallRequest<F>>,
-    /// When the next failed batch may be narrowed down. Set once a narrowing has found no good message, and cleared by the next success.
+    /// When the next failed batch may be narrowed down. Set once a narrowing has found no good message, and
+    /// cleared by the next success.
     outage: Mutex<Option<Instant>>,
 }
 
@@ -53,7 +58,8 @@ pub(crate) struct Search<'a, S: Supervisor, F> {
     /// The number of parts that have failed without being split.
     failed_parts: u32,
     has_succeeded: bool,
-    /// This many consecutive failures indicate an outage. Isolating two bad messages at the start of a batch takes fewer.
+    /// This many consecutive failures indicate an outage. Isolating two bad messages at the start of a batch
+    /// takes fewer.
     max_failures: u32,
 }
 
@@ -63,7 +69,8 @@ impl<F> Narrowing<F> {
         (Arc::new(Self { requests, outage: Mutex::default() }), receiver)
     }
 
-    /// Whether a failed batch is worth further calls. During an outage, only one batch in each [`OUTAGE_INTERVAL`] is.
+    /// Whether a failed batch is worth further calls. During an outage, only one batch in each
+    /// [`OUTAGE_INTERVAL`] is.
     fn may_begin(&self) -> bool {
         let mut outage = self.outage.lock();
         let Some(next) = &mut *outage else { return true };
@@ -135,7 +142,8 @@ where
                     None => self.failed(len, len == batch, &processed).await,
                 },
             }
-            // A small batch never reaches `max_failures`. A single bad message does not indicate an outage, even if no other message could be tried.
+            // A small batch never reaches `max_failures`. A single bad message does not indicate an outage,
+            // even if no other message could be tried.
             let have_all_failed = self.parts.is_empty() && !self.has_succeeded && self.failed_parts > 1;
             if self.failures == self.max_failures || have_all_failed {
                 self.narrowing.outage.lock().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
@@ -162,7 +170,8 @@ where
             // Another batch has just found the outage.
             self.failures = self.max_failures + 1;
         }
-        // If the handler asked for a delay, or fails on any input, splitting is worthwhile only to keep good messages out of the dead-letter queue.
+        // If the handler asked for a delay, or fails on any input, splitting is worthwhile only to keep good
+        // messages out of the dead-letter queue.
         let gives_up = self.is_outage() || matches!(failure.action(), FailureAction::RetryAfter(_));
         let is_fatal = |part: &[S::Delivery]| {
             failure.action() == FailureAction::DeadLetter
@@ -186,13 +195,15 @@ where
         self.failures >= self.max_failures
     }
 
-    /// Divides the current part into halves. During an outage it is divided into single messages, since halves would only fail again.
+    /// Divides the current part into halves. During an outage it is divided into single messages, since
+    /// halves would only fail again.
     fn split(&mut self, len: usize) {
         if self.is_outage() {
             return self.parts.extend(iter::repeat_n(1, len));
         }
         let first = len / 2;
-        // If bad messages at the beginning of a batch looked like an outage, its next attempt must not begin with them again.
+        // If bad messages at the beginning of a batch looked like an outage, its next attempt must not begin
+        // with them again.
         let may_swap = || self.keys(&self.rest[..first]).is_disjoint(&self.keys(&self.rest[first..len]));
         if self.rest[0].attempt() > 1 && may_swap() && fastrand::bool() {
             self.rest[..len].rotate_right(first);
@@ -200,8 +211,8 @@ where
         self.parts.extend([len - first, first]);
     }
 
-    /// Asks the run to call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for the call, or has
-    /// lost the messages to another consumer.
+    /// Asks the run to call the handler for the first `len` messages. `None` if the consumer is closed and
+    /// cannot wait for the call, or has lost the messages to another consumer.
     async fn request(&self, len: usize) -> Option<Call<F>> {
         let supervisor = self.supervisor;
         let part = &self.rest[..len];
@@ -229,7 +240,8 @@ where
         supervisor.supervise(&self.rest, call).await?
     }
 
-    /// Settles the first messages, one for each of the `outcomes`. They are settled together, so that their acks share requests.
+    /// Settles the first messages, one for each of the `outcomes`. They are settled together, so that their
+    /// acks share requests.
     async fn conclude<'p>(&mut self, outcomes: impl ExactSizeIterator<Item = &'p Processed>) {
         let Self { supervisor, rest, in_progress, .. } = self;
         let mut settling = Vec::new();
@@ -262,7 +274,8 @@ where
         part.iter().filter_map(|it| self.supervisor.order_key(it)).collect()
     }
 
-    /// Gives back the messages with one of `keys`, which have to wait for a failed one. They are counted when they are delivered again.
+    /// Gives back the messages with one of `keys`, which have to wait for a failed one. They are counted when
+    /// they are delivered again.
     fn take_back(&mut self, keys: &BTreeSet<u64>) {
         if keys.is_empty() {
             return;
@@ -302,5 +315,6 @@ fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between the calls for the single messages of a batch while every call fails.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
-/// The redelivery delay for messages that an interrupted search gives back. Without it, a closed consumer would retry the failed batch immediately.
+/// The redelivery delay for messages that an interrupted search gives back. Without it, a closed consumer
+/// would retry the failed batch immediately.
 const GIVE_BACK_PAUSE: Duration = Duration::from_secs(1);

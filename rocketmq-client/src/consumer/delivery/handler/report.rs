@@ -1,6 +1,7 @@
 //! Counts messages by outcome, for the reports of `run` and `shutdown`.
 //!
-//! Each handler carries an [`InProgress`] guard, whose `Drop` counts the outcome. Cancelled and panicking handlers are therefore counted too.
+//! Each handler carries an [`InProgress`] guard, whose `Drop` counts the outcome. Cancelled and panicking
+//! handlers are therefore counted too.
 
 use std::{
     sync::{
@@ -15,7 +16,8 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// Counts the messages that `run` passed to its handler, by outcome. The fields are described for [`PopConsumer::run`](crate::PopConsumer::run). For the other consumers, see
+/// Counts the messages that `run` passed to its handler, by outcome. The fields are described for
+/// [`PopConsumer::run`](crate::PopConsumer::run). For the other consumers, see
 /// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed) and
 /// [`PullShutdownReport::processed`](crate::PullShutdownReport::processed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,34 +25,40 @@ use crate::{
 pub struct ConsumerReport {
     /// Messages whose ack the broker confirmed.
     pub acked: u64,
-    /// Messages whose handler returned an error, panicked or timed out. They are redelivered, or were moved to the dead-letter queue.
+    /// Messages whose handler returned an error, panicked or timed out. They are redelivered, or were moved
+    /// to the dead-letter queue.
     pub failed: u64,
-    /// Messages that were processed, but whose ack was not confirmed. They may be redelivered. This includes messages of a batch stored as one record, if another message kept that record from being acked.
+    /// Messages that were processed, but whose ack was not confirmed. They may be redelivered. This includes
+    /// messages of a batch stored as one record, if another message kept that record from being acked.
     pub unconfirmed: u64,
-    /// Messages whose handler was cancelled. If a shutdown ran out of time, they are returned to their brokers and redelivered immediately. If the `run` future was dropped, they are redelivered after their invisible time.
+    /// Messages whose handler was cancelled. If a shutdown ran out of time, they are returned to their
+    /// brokers and redelivered immediately. If the `run` future was dropped, they are redelivered after their
+    /// invisible time.
     pub stopped: u64,
 }
 
 /// The result of [`PopConsumer::shutdown`](crate::PopConsumer::shutdown).
 ///
-/// Messages from [`receive`](crate::PopConsumer::receive) that the application has not settled are not counted. They can still be
-/// acked, and [`Client::shutdown`](crate::Client::shutdown) waits for them.
+/// Messages from [`receive`](crate::PopConsumer::receive) that the application has not settled are not
+/// counted. They can still be acked, and [`Client::shutdown`](crate::Client::shutdown) waits for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerShutdownReport {
-    /// The messages of all calls of [`PopConsumer::run`](crate::PopConsumer::run) since the consumer was built.
+    /// The messages of all calls of [`PopConsumer::run`](crate::PopConsumer::run) since the consumer was
+    /// built.
     pub processed: ConsumerReport,
-    /// Buffered messages that their brokers have taken back, so that other consumers receive them at once. A batch that is stored as one
-    /// record counts once.
+    /// Buffered messages that their brokers have taken back, so that other consumers receive them at once. A
+    /// batch that is stored as one record counts once.
     pub returned: u64,
-    /// Buffered messages whose return was not confirmed in time. They are redelivered after their invisible time at the latest.
+    /// Buffered messages whose return was not confirmed in time. They are redelivered after their invisible
+    /// time at the latest.
     pub unreturned: u64,
     /// Messages that this consumer moved to the dead-letter queue.
     pub dead_letters: u64,
     /// Deliveries of messages that [cannot be read](crate::PopConsumerBuilder::on_unreadable).
     pub unreadable: u64,
-    /// Calls of [`Delivery::ack_in_background`](crate::Delivery::ack_in_background) that no broker has confirmed. Their messages may be
-    /// delivered again.
+    /// Calls of [`Delivery::ack_in_background`](crate::Delivery::ack_in_background) that no broker has
+    /// confirmed. Their messages may be delivered again.
     pub unconfirmed_acks: u64,
 }
 
@@ -76,7 +84,8 @@ struct Counts {
     runs: Mutex<Vec<Arc<Counts>>>,
 }
 
-/// An event in a message's life. A snapshot reads the counters in declaration order, which puts later events before earlier ones. It therefore never sees more completions than starts, and no difference is negative.
+/// An event in a message's life. A snapshot reads the counters in declaration order, which puts later events
+/// before earlier ones. It therefore never sees more completions than starts, and no difference is negative.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// This event and the next complete an [`Acking`](Self::Acking).
@@ -188,7 +197,8 @@ impl Counters {
         self.snapshot().acking() > 0
     }
 
-    /// Returns the current counts. Messages still in progress count as stopped, and messages with a pending ack as unconfirmed.
+    /// Returns the current counts. Messages still in progress count as stopped, and messages with a pending
+    /// ack as unconfirmed.
     pub(crate) fn report(&self) -> ConsumerShutdownReport {
         let counts = self.snapshot();
         let mut processed = counts.ended();

@@ -41,7 +41,8 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     /// Whether the future of a handler may get its first poll.
     fn may_begin(&self, deliveries: &[Self::Delivery]) -> bool;
 
-    /// Awaits `process` while keeping the messages from being delivered to other consumers. Returns `None` if `process` had to be cancelled.
+    /// Awaits `process` while keeping the messages from being delivered to other consumers. Returns `None` if
+    /// `process` had to be cancelled.
     fn supervise<T: Send>(
         &self,
         deliveries: &[Self::Delivery],

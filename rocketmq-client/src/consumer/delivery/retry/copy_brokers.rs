@@ -9,7 +9,8 @@ use crate::{
     protocol::route::{QueueData, TopicRoute},
 };
 
-/// Returns the masters that accept a copy of `message` according to the cached routes, each with a topic whose route lists it. The message's own broker comes first.
+/// Returns the masters that accept a copy of `message` according to the cached routes, each with a topic
+/// whose route lists it. The message's own broker comes first.
 pub(super) fn copy_brokers(
     routes: &Routes,
     message: &ReceivedMessage,
@@ -23,7 +24,8 @@ pub(super) fn copy_brokers(
                 has(&retries, READ | WRITE) && retries.read_queue_nums > 0
             }
             (CopyTarget::DeadLetters | CopyTarget::DeadLetterTopic, Some(retries)) => has(&retries, WRITE),
-            // The send creates the retry topic. A topic that is closed for writing says nothing about its broker.
+            // The send creates the retry topic. A topic that is closed for writing says nothing about its
+            // broker.
             (CopyTarget::PopRetry { .. }, _) | (_, None) => {
                 broker == own || queues_at(routes, topic, broker).is_some_and(|it| has(&it, READ | WRITE))
             }
@@ -43,7 +45,8 @@ pub(super) fn copy_brokers(
     brokers
 }
 
-/// Returns the number of readable queues of `topic` at `broker`, or `None` if the cached route does not list the broker.
+/// Returns the number of readable queues of `topic` at `broker`, or `None` if the cached route does not list
+/// the broker.
 pub(super) fn readable_queues(routes: &Routes, topic: &str, broker: &str) -> Option<i32> {
     queues_at(routes, topic, broker).map(|queues| if has(&queues, READ) { queues.read_queue_nums } else { 0 })
 }

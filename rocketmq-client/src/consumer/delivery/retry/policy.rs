@@ -1,6 +1,7 @@
 //! When a failed message is delivered again, and when it becomes a dead letter.
 //!
-//! [`RetryPolicy::destination`] decides this for all consumers and all failures: errors, panics, timeouts and explicit retries. Consumers differ only in their defaults, and in how they carry out the decision.
+//! [`RetryPolicy::destination`] decides this for all consumers and all failures: errors, panics, timeouts and
+//! explicit retries. Consumers differ only in their defaults, and in how they carry out the decision.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,10 @@
 //! Hands a failed message to a broker, as a retry or a dead letter.
 //!
-//! The client normally sends a full copy of the message, which does not depend on what a broker has stored. The protocol's *send-back* request only names a position in the broker's log, and the broker confirms it even if a different message is there, or if it discards the result. A send-back is therefore the last resort when the copy is refused, for example because of a queue lock, and is used only after checking with the broker that it is safe.
+//! The client normally sends a full copy of the message, which does not depend on what a broker has stored.
+//! The protocol's *send-back* request only names a position in the broker's log, and the broker confirms it
+//! even if a different message is there, or if it discards the result. A send-back is therefore the last
+//! resort when the copy is refused, for example because of a queue lock, and is used only after checking with
+//! the broker that it is safe.
 
 use std::{
     sync::{Arc, Once},
@@ -46,7 +50,8 @@ pub(crate) struct RetrySender {
 /// What becomes of a failed message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Destination {
-    /// A retry through `%RETRY%<group>`, or a dead letter after attempt `max_attempts`. If `delay` is `None`, the delay grows with each attempt.
+    /// A retry through `%RETRY%<group>`, or a dead letter after attempt `max_attempts`. If `delay` is `None`,
+    /// the delay grows with each attempt.
     Retry {
         delay: Option<Duration>,
         max_attempts: u32,
@@ -79,12 +84,14 @@ impl RetrySender {
         }
     }
 
-    /// Sets the time limit for a copy, per broker. A subsequent send-back and its checks get the same limit again. Waiting for capacity in the send window does not count.
+    /// Sets the time limit for a copy, per broker. A subsequent send-back and its checks get the same limit
+    /// again. Waiting for capacity in the send window does not count.
     pub(crate) fn limit(self, limit: TimeLimit) -> Self {
         Self { limit, ..self }
     }
 
-    /// Succeeds once a broker has confirmed a copy that the group will receive, or a dead letter. A lost response can cause a second copy.
+    /// Succeeds once a broker has confirmed a copy that the group will receive, or a dead letter. A lost
+    /// response can cause a second copy.
     pub(crate) fn send<'a>(
         &'a self,
         message: &'a ReceivedMessage,
@@ -110,7 +117,8 @@ impl RetrySender {
         };
         let broker = message.queue().broker();
         if target != CopyTarget::DeadLetters && self.readable_retry_queues(broker).is_none() {
-            // The first heartbeat of the group has only just created the topic. Its route says which brokers can take a retry.
+            // The first heartbeat of the group has only just created the topic. Its route says which brokers
+            // can take a retry.
             drop(self.routes.whole(&self.retry_topic, self.limit, &|_| false).await);
         }
         let Err(error) = self.copy(message, target).await else { return Ok(()) };
@@ -138,9 +146,11 @@ impl RetrySender {
         sent.map_err(|last| SettleError::new(last.clone(), combined(error.certainty(), last.certainty())))
     }
 
-    /// Checks that `message` is at its log position at `master`, and that a send-back would store it where the group reads it.
+    /// Checks that `message` is at its log position at `master`, and that a send-back would store it where
+    /// the group reads it.
     ///
-    /// Java's consumers make neither request, so a broker may refuse or ignore them. The message then stays unsettled.
+    /// Java's consumers make neither request, so a broker may refuse or ignore them. The message then stays
+    /// unsettled.
     async fn may_send_back(
         &self,
         message: &ReceivedMessage,
@@ -246,7 +256,8 @@ impl RetrySender {
         let send = |peer: Peer| async move {
             let send = |target| copy.send(&self.transport, &broker.name, &peer, target, options);
             match send(target).await {
-                // Dead letters normally go via the retry topic. It has no queues, so write to the dead-letter topic directly.
+                // Dead letters normally go via the retry topic. It has no queues, so write to the dead-letter
+                // topic directly.
                 Err(no_queues @ OperationError::NoRetryQueues { .. })
                     if target == CopyTarget::DeadLetters =>
                 {
@@ -258,7 +269,8 @@ impl RetrySender {
             }
         };
         let mut retry = BrokerRetry::new(&self.routes, topic, &broker.name, broker.peer.clone(), deadline);
-        // Apache's brokers create a missing retry topic. A server that does not will not have it a moment later either.
+        // Apache's brokers create a missing retry topic. A server that does not will not have it a moment
+        // later either.
         let lacks_topic = |error: &OperationError| {
             matches!(error, OperationError::Answer { code: code::TOPIC_NOT_EXIST, .. })
         };
@@ -267,7 +279,8 @@ impl RetrySender {
     }
 }
 
-/// Whether the broker refused the copy for a reason that may not apply to a send-back. A busy or unresponsive broker is not sent more requests.
+/// Whether the broker refused the copy for a reason that may not apply to a send-back. A busy or unresponsive
+/// broker is not sent more requests.
 fn is_refusal(error: &OperationError) -> bool {
     match error {
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark) != StatusClass::Unavailable,

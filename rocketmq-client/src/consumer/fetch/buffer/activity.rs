@@ -1,6 +1,7 @@
 //! A queue's activity timestamps and lag, for status reports and idle checks.
 //!
-//! **Invariant:** the lag compares a consumer offset and an end offset from the same moment. Comparing the current offset with an old end would make a queue that falls behind seem to catch up.
+//! **Invariant:** the lag compares a consumer offset and an end offset from the same moment. Comparing the
+//! current offset with an old end would make a queue that falls behind seem to catch up.
 
 use rocketmq_transport::Peer;
 use tokio::time::Instant;
@@ -17,7 +18,8 @@ pub(crate) struct Activity {
     /// The queue's end offset, and when the broker reported it.
     pub(crate) end: Option<(i64, Instant)>,
     lag: Option<MeasuredLag>,
-    /// The size of the largest message in the last non-empty response. At least 1, and `usize::MAX` before the first such response.
+    /// The size of the largest message in the last non-empty response. At least 1, and `usize::MAX` before
+    /// the first such response.
     pub(super) message_bytes: usize,
     /// When a receiver last took a message.
     pub(crate) begun: Instant,

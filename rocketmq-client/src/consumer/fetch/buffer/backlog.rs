@@ -1,6 +1,8 @@
 //! One queue's buffered messages, and which of them are ready for delivery.
 //!
-//! For ordered consumers, each key works like a lock: one message or batch *holds* the key, and later messages with that key wait. In queue order, all messages have the same key. `QueueState` owns the backlog, under the buffer's lock.
+//! For ordered consumers, each key works like a lock: one message or batch *holds* the key, and later
+//! messages with that key wait. In queue order, all messages have the same key. `QueueState` owns the
+//! backlog, under the buffer's lock.
 
 use std::{
     cmp::Reverse,
@@ -20,7 +22,8 @@ use crate::{
 pub(super) struct Backlog {
     /// Ordered by offset.
     ready: VecDeque<BufferEntry>,
-    /// The keys that are held. A fast hasher is enough: keys are already hashes, and the buffer bounds their number.
+    /// The keys that are held. A fast hasher is enough: keys are already hashes, and the buffer bounds their
+    /// number.
     keys: FxHashMap<u64, Key>,
     /// Failed messages, sorted by retry time and then by offset.
     delayed: BTreeMap<(Instant, i64), Delayed>,
@@ -39,7 +42,8 @@ pub(crate) struct BufferEntry {
 #[derive(Debug)]
 pub(crate) enum EntryContent {
     Message(BufferedMessage),
-    /// A record that cannot be decoded. It is buffered so that no commit passes it before it is reported. The entry uses the lowest offset that the record can have.
+    /// A record that cannot be decoded. It is buffered so that no commit passes it before it is reported. The
+    /// entry uses the lowest offset that the record can have.
     Unreadable(Box<CorruptMessage>),
     /// The error that stopped the queue's pulls.
     Failure(Box<ReceiveError>),
@@ -47,7 +51,8 @@ pub(crate) enum EntryContent {
 
 #[derive(Debug)]
 struct Key {
-    /// The number of messages with this key that are ready, in progress or delayed. Only batches raise it above one.
+    /// The number of messages with this key that are ready, in progress or delayed. Only batches raise it
+    /// above one.
     holders: usize,
     /// Ordered by offset.
     waiting: VecDeque<BufferEntry>,
@@ -151,7 +156,8 @@ impl Backlog {
         }
     }
 
-    /// Returns an entry that was handed out. It becomes ready at `due`, or immediately for `None`, ahead of later messages with its key.
+    /// Returns an entry that was handed out. It becomes ready at `due`, or immediately for `None`, ahead of
+    /// later messages with its key.
     pub(super) fn put_back(&mut self, entry: BufferEntry, due: Option<Instant>) {
         self.count(&entry);
         let offset = entry.offset;
@@ -222,7 +228,8 @@ impl Backlog {
         self.keys.contains_key(&key)
     }
 
-    /// Drops the entries that wait for their keys, and returns their offsets by key. Failed messages are kept, to preserve their attempt counts.
+    /// Drops the entries that wait for their keys, and returns their offsets by key. Failed messages are
+    /// kept, to preserve their attempt counts.
     pub(super) fn drop_waiting(&mut self) -> Vec<(u64, Vec<i64>)> {
         let split = |(key, held): (&u64, &mut Key)| {
             // Each holder may be a failed message at the front of the wait queue, so that many entries stay.

@@ -1,6 +1,8 @@
-//! The position of a queue's next pull. The puller advances it, and seeks, resets and hand-overs interrupt it.
+//! The position of a queue's next pull. The puller advances it, and seeks, resets and hand-overs interrupt
+//! it.
 //!
-//! **Invariant:** only a pull from the current epoch advances the cursor. A seek or a hand-over starts a new epoch, so a response that was already in flight has no effect.
+//! **Invariant:** only a pull from the current epoch advances the cursor. A seek or a hand-over starts a new
+//! epoch, so a response that was already in flight has no effect.
 
 use crate::consumer::offsets::position::QueuePosition;
 
@@ -88,7 +90,8 @@ impl PullCursor {
         self.next = PullStart::At(QueuePosition::Offset(offset));
     }
 
-    /// Starts a new epoch after the buffer was truncated, so that the entries from `first_dropped` on are pulled again.
+    /// Starts a new epoch after the buffer was truncated, so that the entries from `first_dropped` on are
+    /// pulled again.
     pub(super) fn rewind(&mut self, first_dropped: Option<i64>) {
         // A failure entry may have been dropped too. The next pull will detect the failure again.
         self.has_failed = false;
@@ -113,7 +116,8 @@ mod tests {
 
     type Change = fn(&mut PullCursor);
 
-    /// Each change to a cursor at offset 10, with the resulting offset, whether the change is a seek, and whether it clears a failure.
+    /// Each change to a cursor at offset 10, with the resulting offset, whether the change is a seek, and
+    /// whether it clears a failure.
     const CHANGES: [(Change, Option<i64>, bool, bool); 7] = [
         (PullCursor::interrupt, Some(10), false, false),
         (|cursor| *cursor = cursor.after_seek(QueuePosition::Offset(3)), Some(3), true, true),

@@ -4,7 +4,9 @@
 
 use std::collections::HashMap;
 
-/// A stuck key would fill the buffer with its later messages and block all other keys, so those messages are dropped. Once the key is free, the queue rewinds to the first dropped message, and skips messages with other keys until it reaches its previous position.
+/// A stuck key would fill the buffer with its later messages and block all other keys, so those messages are
+/// dropped. Once the key is free, the queue rewinds to the first dropped message, and skips messages with
+/// other keys until it reaches its previous position.
 #[derive(Debug, Default)]
 pub(super) struct DeferredKeys {
     keys: HashMap<u64, DeferredKey>,
@@ -30,7 +32,8 @@ impl DeferredKeys {
         offset < self.pulled_to
     }
 
-    /// Defers the messages with `key` from offset `from` on. `next` is the current pull offset. Returns the offset at which to continue pulling.
+    /// Defers the messages with `key` from offset `from` on. `next` is the current pull offset. Returns the
+    /// offset at which to continue pulling.
     pub(super) fn defer(&mut self, key: u64, from: i64, next: i64) -> i64 {
         self.keys.insert(key, DeferredKey { from, is_resumed: false });
         self.pulled_to = self.pulled_to.max(next);

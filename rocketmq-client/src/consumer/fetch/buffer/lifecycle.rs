@@ -1,6 +1,7 @@
 //! A queue's hand-over phase, and the count of entries in progress that a hand-over waits for.
 //!
-//! **Invariant:** a released or lost queue never becomes active again, because another member may already be consuming it. Entries stay in progress across seeks and phase changes.
+//! **Invariant:** a released or lost queue never becomes active again, because another member may already be
+//! consuming it. Entries stay in progress across seeks and phase changes.
 
 use tokio::time::Instant;
 
@@ -19,16 +20,19 @@ pub(crate) struct Lifecycle {
 ///    └─────────────────────────────────┴──another member may own it────▶ Lost
 /// ```
 ///
-/// A draining queue becomes active again if a rebalance assigns it back. A released queue is committed, then removed and unlocked. A lost queue is only removed.
+/// A draining queue becomes active again if a rebalance assigns it back. A released queue is committed, then
+/// removed and unlocked. A lost queue is only removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     #[default]
     Active,
-    /// Nothing is pulled. Only messages below the highest delivered offset stay buffered, because the committed offset cannot pass finished messages until these gaps are filled.
+    /// Nothing is pulled. Only messages below the highest delivered offset stay buffered, because the
+    /// committed offset cannot pass finished messages until these gaps are filled.
     Draining,
     /// No more messages are delivered.
     Released,
-    /// No more messages are delivered, and nothing is committed, because a commit could rewind the next owner.
+    /// No more messages are delivered, and nothing is committed, because a commit could rewind the next
+    /// owner.
     Lost,
 }
 
@@ -81,7 +85,8 @@ impl Lifecycle {
         }
     }
 
-    /// Records that an entry is no longer in progress, whatever its outcome. Returns true if it was the last entry that a hand-over was waiting for.
+    /// Records that an entry is no longer in progress, whatever its outcome. Returns true if it was the last
+    /// entry that a hand-over was waiting for.
     pub(super) fn end(&mut self) -> bool {
         self.in_progress -= 1;
         self.phase != Phase::Active && self.in_progress == 0

@@ -53,7 +53,8 @@ impl OffsetSet {
         }
     }
 
-    /// Removes `offset` and all higher offsets, as if they had never been added. The caller must not have removed a higher offset before.
+    /// Removes `offset` and all higher offsets, as if they had never been added. The caller must not have
+    /// removed a higher offset before.
     pub(super) fn truncate(&mut self, offset: i64) {
         let before = self.len();
         self.remove(offset);
@@ -86,7 +87,8 @@ impl OffsetSet {
         self.ranges().map(|range| range.end.min(end).abs_diff(range.start.min(end))).sum()
     }
 
-    /// How many offsets above the first were removed. Exact only if the offsets from the first on were added in ascending order.
+    /// How many offsets above the first were removed. Exact only if the offsets from the first on were added
+    /// in ascending order.
     pub(super) fn removed_after_first(&self) -> u64 {
         let Some((start, end)) = self.earlier.first_key_value() else { return 0 };
         (self.added.saturating_sub(end.added) + end.offset.abs_diff(*start)).saturating_sub(self.len())

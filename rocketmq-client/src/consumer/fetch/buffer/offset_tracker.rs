@@ -1,6 +1,9 @@
-//! Tracks which of the offsets pulled since a queue's last seek are unfinished. A message has *begun* once a receiver has taken it from the buffer.
+//! Tracks which of the offsets pulled since a queue's last seek are unfinished. A message has *begun* once a
+//! receiver has taken it from the buffer.
 //!
-//! **Invariant:** an offset is unfinished from its arrival until it is finished, in whatever order messages are processed. A failed or dropped message stays unfinished. Otherwise an offset is removed only if it is unreadable or will be pulled again.
+//! **Invariant:** an offset is unfinished from its arrival until it is finished, in whatever order messages
+//! are processed. A failed or dropped message stays unfinished. Otherwise an offset is removed only if it is
+//! unreadable or will be pulled again.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -14,7 +17,8 @@ pub(crate) struct OffsetTracker {
     unacked: u64,
     begun_to: i64,
     finished_to: i64,
-    /// Sampled delivery times. Messages from each offset on began at the paired time, to within [`TIME_RESOLUTION`].
+    /// Sampled delivery times. Messages from each offset on began at the paired time, to within
+    /// [`TIME_RESOLUTION`].
     begin_times: VecDeque<(i64, Instant)>,
     /// The earliest time for the next entry of `begin_times`. `None` before the first entry.
     next_begin_time: Option<Instant>,
@@ -155,7 +159,8 @@ mod tests {
         type Step = fn(&mut OffsetTracker, Instant);
         let mut tracker = OffsetTracker::new();
         let start = Instant::now();
-        // One step per second. Expected after each: the unfinished count, the unacked count, and the first unfinished message as (offset, second of delivery, whether it was dropped).
+        // One step per second. Expected after each: the unfinished count, the unacked count, and the first
+        // unfinished message as (offset, second of delivery, whether it was dropped).
         let steps: [(Step, _); 11] = [
             (|it, _| (10..16).for_each(|offset| it.insert(offset)), (6, 0, None)),
             (|it, now| it.begin(10, now), (6, 1, Some((10, 1, false)))),

@@ -1,4 +1,6 @@
-//! The state of one queue in the buffer. The puller, receivers, deliveries and the commit loop change it through `Buffer::update`, under the buffer's lock. Each part maintains one invariant, and this file contains the transitions that span several parts.
+//! The state of one queue in the buffer. The puller, receivers, deliveries and the commit loop change it
+//! through `Buffer::update`, under the buffer's lock. Each part maintains one invariant, and this file
+//! contains the transitions that span several parts.
 //!
 //! | part | tracks | on a seek |
 //! |---|---|---|
@@ -10,7 +12,8 @@
 //! | [`Lifecycle`] | the hand-over phase | kept |
 //! | [`Activity`] | timestamps and the lag | kept |
 //!
-//! Every unfinished message is covered by one of the first three parts, so the offset to commit is the lowest of their offsets. A *gap* is an unfinished message that a finished message has overtaken.
+//! Every unfinished message is covered by one of the first three parts, so the offset to commit is the lowest
+//! of their offsets. A *gap* is an unfinished message that a finished message has overtaken.
 
 use std::{
     net::SocketAddr,
@@ -52,7 +55,8 @@ pub(crate) struct QueueState {
     pub(crate) activity: Activity,
     /// `None` if no other member can take the queue.
     pub(crate) lease: Option<QueueLease>,
-    /// Set for a temporary queue that carries one message delivered by an operator. The message's result is sent to this channel.
+    /// Set for a temporary queue that carries one message delivered by an operator. The message's result is
+    /// sent to this channel.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
     /// The last message read, which is used to recognize the broker on a new connection.
@@ -229,12 +233,14 @@ impl QueueState {
             self.last_read = Some(last);
         }
         for mut entry in pulled.entries {
-            // Skip duplicates: pipelined pulls can overlap, and a batch stored as one record is returned whole.
+            // Skip duplicates: pipelined pulls can overlap, and a batch stored as one record is returned
+            // whole.
             if entry.offset < next && matches!(entry.content, EntryContent::Message(_)) {
                 continue;
             }
             if entry.offset < next {
-                // An unreadable record is still reported. Its offset may belong to an unfinished message, which the report must not mark as finished.
+                // An unreadable record is still reported. Its offset may belong to an unfinished message,
+                // which the report must not mark as finished.
                 entry.offset = NO_OFFSET;
                 self.backlog.put_back(entry, None);
                 continue;
@@ -264,7 +270,8 @@ impl QueueState {
         self.signal(Signal::Changed);
     }
 
-    /// Frees capacity for other keys by dropping the messages that wait for a key. They are pulled again once their key is free. Returns the number of dropped messages.
+    /// Frees capacity for other keys by dropping the messages that wait for a key. They are pulled again once
+    /// their key is free. Returns the number of dropped messages.
     pub(crate) fn defer_waiting(&mut self) -> usize {
         let Some(next) = self.cursor.next_offset() else { return 0 };
         let mut continued = next;
@@ -280,7 +287,8 @@ impl QueueState {
         dropped
     }
 
-    /// Rewinds to the dropped messages of a deferred `key`, once no message with that key is buffered or in progress.
+    /// Rewinds to the dropped messages of a deferred `key`, once no message with that key is buffered or in
+    /// progress.
     fn resume_deferred(&mut self, key: u64) {
         if self.deferred.first().is_none() {
             // No key is deferred, which is the usual case.
@@ -332,7 +340,8 @@ impl QueueState {
         self.stored.chosen();
     }
 
-    /// Applies an operator's reset to `offset`, learned from a request sent in epoch `asked`. Returns false if the same reset has been applied since then.
+    /// Applies an operator's reset to `offset`, learned from a request sent in epoch `asked`. Returns false
+    /// if the same reset has been applied since then.
     pub(crate) fn reset(&mut self, asked: Epoch, offset: i64, now: Instant) -> bool {
         if self.last_reset.is_some_and(|last| last.offset == offset && last.epoch > asked) {
             // A second seek would redeliver the messages delivered since the first.
@@ -355,7 +364,8 @@ impl QueueState {
 
 /// Processing.
 impl QueueState {
-    /// Takes the first ready entry and issues its ticket. With `batch`, takes the first entry that may join that batch.
+    /// Takes the first ready entry and issues its ticket. With `batch`, takes the first entry that may join
+    /// that batch.
     pub(super) fn begin(
         &mut self,
         batch: Option<&mut BatchKeys>,
@@ -379,7 +389,8 @@ impl QueueState {
         self.backlog.batch_keys(keys)
     }
 
-    /// When the buffered messages started waiting, if the queue has caught up. `None` if the broker has more messages, which will arrive shortly.
+    /// When the buffered messages started waiting, if the queue has caught up. `None` if the broker has more
+    /// messages, which will arrive shortly.
     pub(crate) fn caught_up_since(&self) -> Option<Instant> {
         let (end, _) = self.activity.end?;
         if self.cursor.next_offset()? >= end { Some(self.activity.buffered_since) } else { None }
@@ -456,7 +467,8 @@ impl QueueState {
         self.offset() == Some(ticket.offset)
     }
 
-    /// When to cancel the handler of a message that was delivered before a reset. `None` without such a reset.
+    /// When to cancel the handler of a message that was delivered before a reset. `None` without such a
+    /// reset.
     pub(crate) fn stop_time(&self, ticket: Ticket) -> Option<Instant> {
         let reset = self.last_reset?;
         if reset.epoch > ticket.epoch { Some(reset.at + RESET_GRACE) } else { None }
@@ -511,7 +523,8 @@ impl QueueState {
         }
     }
 
-    /// Whether the hand-over can proceed: the next owner would get no duplicates, or waiting cannot prevent them.
+    /// Whether the hand-over can proceed: the next owner would get no duplicates, or waiting cannot prevent
+    /// them.
     pub(crate) fn is_drained(&self) -> bool {
         self.lifecycle.in_progress() == 0 && !self.may_close_gap()
     }
@@ -525,7 +538,8 @@ impl QueueState {
         self.offset().is_some_and(|first| first < self.tracker.finished_to())
     }
 
-    /// Whether there is a gap that can still be filled from messages that are buffered or in progress. Deferred messages cannot fill it, because a draining queue no longer pulls.
+    /// Whether there is a gap that can still be filled from messages that are buffered or in progress.
+    /// Deferred messages cannot fill it, because a draining queue no longer pulls.
     fn may_close_gap(&self) -> bool {
         !self.is_paused && self.has_gap() && self.tracker.unfinished().first() == self.offset()
     }
@@ -576,5 +590,6 @@ impl QueueState {
 
 /// The placeholder offset for an unreadable record that precedes the pull offset.
 const NO_OFFSET: i64 = i64::MIN;
-/// How long a running handler may continue after a reset. It gets some time to finish, but must not block the messages at the new offset for long.
+/// How long a running handler may continue after a reset. It gets some time to finish, but must not block the
+/// messages at the new offset for long.
 const RESET_GRACE: Duration = Duration::from_secs(5);

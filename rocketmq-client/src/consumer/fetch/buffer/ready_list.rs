@@ -6,7 +6,9 @@ use tokio::time::Instant;
 
 use crate::consumer::long_poll::MAX_BATCH;
 
-/// The queues that have a ready message. They are served round-robin, one message each. While messages take only microseconds to process, a queue keeps its turn for a whole response, because those messages are adjacent in memory.
+/// The queues that have a ready message. They are served round-robin, one message each. While messages take
+/// only microseconds to process, a queue keeps its turn for a whole response, because those messages are
+/// adjacent in memory.
 #[derive(Debug)]
 pub(super) struct ReadyList<Q> {
     pub(super) waiting: VecDeque<Q>,
@@ -16,7 +18,8 @@ pub(super) struct ReadyList<Q> {
 }
 
 impl<Q> ReadyList<Q> {
-    /// Records that a message was handed out at `now`. `may_continue` decides whether the queue at the back of the list may keep its turn.
+    /// Records that a message was handed out at `now`. `may_continue` decides whether the queue at the back
+    /// of the list may keep its turn.
     pub(super) fn served(&mut self, now: Instant, may_continue: impl FnOnce(&Q) -> bool) {
         let is_quick = self.last_served.replace(now).is_some_and(|last| now - last < QUICK);
         self.served += 1;

@@ -1,6 +1,8 @@
 //! How the queues of a consumer divide its buffer.
 //!
-//! Each queue can always fill an equal share, so a stuck queue does not block the others. While the buffer is less than half full, queues with a backlog may borrow more, so that one hot queue among many idle queues still gets full responses.
+//! Each queue can always fill an equal share, so a stuck queue does not block the others. While the buffer is
+//! less than half full, queues with a backlog may borrow more, so that one hot queue among many idle queues
+//! still gets full responses.
 
 use crate::consumer::flow::window::Size;
 
@@ -77,7 +79,8 @@ fn two_batches(batch_size: usize) -> usize {
     batch_size.saturating_mul(2).min(MAX_GROWN_SHARE)
 }
 
-/// The largest share, in messages, that batching can cause. The cap is needed because an application that limits its batches only by time may request any batch size.
+/// The largest share, in messages, that batching can cause. The cap is needed because an application that
+/// limits its batches only by time may request any batch size.
 const MAX_GROWN_SHARE: usize = 2_048;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Signals from the buffer to a queue's tasks. The buffer only collects them. The caller that changed the buffer sends them after releasing the lock.
+//! Signals from the buffer to a queue's tasks. The buffer only collects them. The caller that changed the
+//! buffer sends them after releasing the lock.
 
 use std::sync::{
     Arc,
@@ -37,9 +38,11 @@ pub(crate) struct QueueSignals {
 pub(crate) struct BrokerSignals {
     /// Wakes the commit loop.
     pub(crate) commit: Notify,
-    /// Requests an early commit. Relaxed ordering is enough, because the flag is set before `commit` is notified.
+    /// Requests an early commit. Relaxed ordering is enough, because the flag is set before `commit` is
+    /// notified.
     pub(crate) commits_soon: AtomicBool,
-    /// Held during a commit, so that an older commit cannot overwrite a newer one. The value is true once unchanged offsets have been recommitted after the close.
+    /// Held during a commit, so that an older commit cannot overwrite a newer one. The value is true once
+    /// unchanged offsets have been recommitted after the close.
     pub(crate) commit_lock: tokio::sync::Mutex<bool>,
     /// Wakes the task that releases queues, when a queue has drained or a commit has completed or failed.
     pub(crate) progress: Notify,

@@ -1,8 +1,10 @@
 //! What a consumer knows about the offset that the broker has stored for a queue.
 //!
-//! `fetch::commit` uses this state to decide whether a commit is due, and `fetch::resets` to detect offsets that someone else has stored. Both access it under the buffer's lock.
+//! `fetch::commit` uses this state to decide whether a commit is due, and `fetch::resets` to detect offsets
+//! that someone else has stored. Both access it under the buffer's lock.
 //!
-//! A broker reports an offset reset to only one pull. While it may still hold an orphaned pull, whose response nobody reads, the queue is *watched*: its stored offset is read periodically and before commits.
+//! A broker reports an offset reset to only one pull. While it may still hold an orphaned pull, whose
+//! response nobody reads, the queue is *watched*: its stored offset is read periodically and before commits.
 
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ use crate::consumer::{
 pub(crate) struct StoredOffset {
     /// The offset that the broker currently stores, if known.
     confirmed: Option<i64>,
-    /// Whether the offset may be recommitted while unchanged. False for an offset that was only read: it may come from another member that has advanced since.
+    /// Whether the offset may be recommitted while unchanged. False for an offset that was only read: it may
+    /// come from another member that has advanced since.
     is_repeated: bool,
     /// Whether the next regular commit includes the offset even if it is unchanged.
     is_repeat_due: bool,
@@ -28,7 +31,8 @@ pub(crate) struct StoredOffset {
     pub(crate) retry_until: Option<Instant>,
     /// The last offset that the broker reported or confirmed.
     last_known: Option<i64>,
-    /// An offset that the broker may have stored since `last_known`, from a commit that got no response or from a reset.
+    /// An offset that the broker may have stored since `last_known`, from a commit that got no response or
+    /// from a reset.
     unconfirmed: Option<i64>,
     /// Until when the broker may hold an orphaned pull. Cleared by the first offset read after that time.
     watched_until: Option<Instant>,
@@ -36,7 +40,8 @@ pub(crate) struct StoredOffset {
     start: Option<(i64, Instant)>,
     /// Whether a pull has failed, and no read of the offset has reached the broker since.
     pub(crate) is_unread: bool,
-    /// Whether the start offset came from a replica and the master has not been queried yet. The master may have a higher offset.
+    /// Whether the start offset came from a replica and the master has not been queried yet. The master may
+    /// have a higher offset.
     pub(crate) is_provisional: bool,
 }
 
@@ -54,7 +59,8 @@ impl StoredOffset {
         self.confirmed = Some(offset);
         self.last_known = Some(offset);
         self.unconfirmed = None;
-        // A 4.x broker may report 0 without having stored it, and refuses a reset until every queue has an offset.
+        // A 4.x broker may report 0 without having stored it, and refuses a reset until every queue has an
+        // offset.
         self.is_repeated |= offset == 0;
     }
 
@@ -62,7 +68,8 @@ impl StoredOffset {
         self.confirmed == Some(offset)
     }
 
-    /// Includes the offset in the next regular commit, even if the broker has confirmed it. Returns false if the offset must not be recommitted.
+    /// Includes the offset in the next regular commit, even if the broker has confirmed it. Returns false if
+    /// the offset must not be recommitted.
     pub(crate) const fn repeat(&mut self) -> bool {
         self.is_repeat_due = self.is_repeated;
         self.is_repeated
@@ -76,7 +83,8 @@ impl StoredOffset {
         self.in_flight.is_some()
     }
 
-    /// Whether to stop committing, so that the hand-over can complete. This requires a failure as well as an expired deadline: at a slow broker, the commit may still be queued behind earlier requests.
+    /// Whether to stop committing, so that the hand-over can complete. This requires a failure as well as an
+    /// expired deadline: at a slow broker, the commit may still be queued behind earlier requests.
     pub(crate) fn has_given_up(&self) -> bool {
         self.has_failed && self.retry_until.is_some_and(|until| until <= Instant::now())
     }
@@ -104,7 +112,8 @@ impl StoredOffset {
         self.in_flight = None;
     }
 
-    /// Records that the commit's outcome will never be known. Does nothing after `confirm` or `reject`, so `Commit::drop` calls it unconditionally.
+    /// Records that the commit's outcome will never be known. Does nothing after `confirm` or `reject`, so
+    /// `Commit::drop` calls it unconditionally.
     pub(crate) fn abandon(&mut self) {
         if let Some(commit) = self.in_flight.take() {
             self.unconfirmed = Some(commit.offset);
@@ -127,7 +136,9 @@ impl StoredOffset {
         }
         self.is_provisional = start.is_provisional;
         self.watch(now);
-        // A stored offset below `start` is treated as a reset, which would be wrong in two cases. A master that is down holds no pulls, and comes back with an offset older than the commits at its replica. And if the start was not stored, a 4.x broker may report 0 for the queue.
+        // A stored offset below `start` is treated as a reset, which would be wrong in two cases. A master
+        // that is down holds no pulls, and comes back with an offset older than the commits at its replica.
+        // And if the start was not stored, a 4.x broker may report 0 for the queue.
         if start.is_stored && !start.is_provisional {
             self.start = Some((start.offset, now + MAX_PULL_HOLD));
         }
@@ -146,13 +157,15 @@ impl StoredOffset {
         }
     }
 
-    /// Records that the application chose the position. Offsets stored before that choice must not override it.
+    /// Records that the application chose the position. Offsets stored before that choice must not override
+    /// it.
     pub(super) const fn chosen(&mut self) {
         self.start = None;
         self.is_provisional = false;
     }
 
-    /// Records that a reset to `offset` was applied. The broker or the operator's tool may also have stored that offset.
+    /// Records that a reset to `offset` was applied. The broker or the operator's tool may also have stored
+    /// that offset.
     pub(super) const fn followed(&mut self, offset: i64) {
         self.confirmed = None;
         self.unconfirmed = Some(offset);
@@ -181,7 +194,8 @@ impl StoredOffset {
         self.watched_until = Some(now + MAX_PULL_HOLD);
     }
 
-    /// Records that a pull failed without a response. The broker may still hold the pull, or may have been replaced.
+    /// Records that a pull failed without a response. The broker may still hold the pull, or may have been
+    /// replaced.
     pub(crate) fn lose_contact(&mut self, now: Instant) {
         self.forget();
         self.watch(now);
@@ -192,14 +206,16 @@ impl StoredOffset {
         self.watched_until.is_some()
     }
 
-    /// Records a read of the master's offset that started at `read_at`. Stops the watch if all orphaned pulls had expired by then.
+    /// Records a read of the master's offset that started at `read_at`. Stops the watch if all orphaned pulls
+    /// had expired by then.
     pub(crate) fn checked(&mut self, read_at: Instant) {
         self.is_provisional = false;
         self.watched_until.take_if(|until| *until <= read_at);
     }
 }
 
-/// The longest time for which a broker may hold a pull: the longest poll time, plus the interval at which brokers check held pulls for expiry.
+/// The longest time for which a broker may hold a pull: the longest poll time, plus the interval at which
+/// brokers check held pulls for expiry.
 const MAX_PULL_HOLD: Duration = MAX_POLL_TIME.saturating_add(HOLD_INTERVAL);
 
 #[cfg(test)]

@@ -1,9 +1,13 @@
 //! Per-queue backpressure. The puller calls [`wait`] before each single pull or pipeline.
 //!
-//! Usually the wait is over as soon as receivers take some messages. But one slow or failing message can stall a queue in two ways, which this module handles while it waits:
+//! Usually the wait is over as soon as receivers take some messages. But one slow or failing message can
+//! stall a queue in two ways, which this module handles while it waits:
 //!
-//! - [`Stall::Span`]: the queue was read `max_span` offsets past its first unfinished message. This is logged.
-//! - [`Stall::Share`]: the queue's share of the buffer is full of messages that cannot be delivered yet. If they wait for stuck ordering keys, they are *deferred*: dropped now and pulled again later, so that other keys can make progress.
+//! - [`Stall::Span`]: the queue was read `max_span` offsets past its first unfinished message. This is
+//!   logged.
+//! - [`Stall::Share`]: the queue's share of the buffer is full of messages that cannot be delivered yet. If
+//!   they wait for stuck ordering keys, they are *deferred*: dropped now and pulled again later, so that
+//!   other keys can make progress.
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
@@ -17,7 +21,8 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Waits until `queue` has capacity for a pull from `offset`. Returns how many messages may be requested. Cancel safe.
+/// Waits until `queue` has capacity for a pull from `offset`. Returns how many messages may be requested.
+/// Cancel safe.
 pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     let settings = &queue.fetcher.settings;
     let mut room = pin!(until_room(queue, offset));
@@ -35,25 +40,29 @@ pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     }
 }
 
-/// Waits for capacity, and rechecks after each wake-up. The capacity can be gone again by then: a failing message leaves the buffer for each attempt, and then returns.
+/// Waits for capacity, and rechecks after each wake-up. The capacity can be gone again by then: a failing
+/// message leaves the buffer for each attempt, and then returns.
 async fn until_room(queue: &Queue, offset: i64) -> usize {
     loop {
         if let Some(messages) = queue.fetcher.update(|buffer| buffer.demand(queue.id, offset)) {
             return messages;
         }
-        // `demand` registered this pull, so the buffer update that frees capacity sends the signal. It uses `notify_one`, so a signal sent before this line is not lost.
+        // `demand` registered this pull, so the buffer update that frees capacity sends the signal. It uses
+        // `notify_one`, so a signal sent before this line is not lost.
         queue.signals.demand.notified().await;
     }
 }
 
-/// Checks periodically why `queue` cannot be pulled, and logs or resolves the stall. Never returns: [`wait`] drops this future once there is capacity.
+/// Checks periodically why `queue` cannot be pulled, and logs or resolves the stall. Never returns: [`wait`]
+/// drops this future once there is capacity.
 async fn handle_stalls(queue: &Queue) -> Infallible {
     let mut finished_before = queue.read(|state| state.lifecycle.finished());
     let mut stuck_for = Duration::ZERO;
     loop {
         let stall = queue.fetcher.window.read(|buffer| buffer.stall(queue.id));
         let finished = queue.read(|state| state.lifecycle.finished());
-        // Only a finished message counts as progress. A failed message that becomes ready for its next attempt interrupts the stall briefly, which must not reset `stuck_for`.
+        // Only a finished message counts as progress. A failed message that becomes ready for its next
+        // attempt interrupts the stall briefly, which must not reset `stuck_for`.
         if finished != finished_before {
             finished_before = finished;
             stuck_for = Duration::ZERO;
@@ -87,7 +96,8 @@ fn report_span(queue: &Queue) {
     }
 }
 
-/// Drops the messages that wait for a key. The freed capacity wakes [`until_room`]. Later, the ack that frees a key rewinds the queue to the dropped messages (`QueueState::finish`).
+/// Drops the messages that wait for a key. The freed capacity wakes [`until_room`]. Later, the ack that frees
+/// a key rewinds the queue to the dropped messages (`QueueState::finish`).
 fn defer_keys(queue: &Queue) {
     let Some((messages, offset)) = queue.update(|state| (state.defer_waiting(), state.offset())) else {
         // The queue was removed.
@@ -105,5 +115,6 @@ fn defer_keys(queue: &Queue) {
 
 /// How often a waiting puller checks for a stall.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Keys count as stuck once their queue has stalled this long without finishing a message. Messages of keys that are merely slow should stay buffered, where a hand-over can still finish them.
+/// Keys count as stuck once their queue has stalled this long without finishing a message. Messages of keys
+/// that are merely slow should stay buffered, where a hand-over can still finish them.
 const KEYS_STUCK_AFTER: Duration = Duration::from_secs(10);

@@ -1,4 +1,5 @@
-//! Verifies for the puller that a broker can parse an SQL filter. In a pull, a broker silently ignores an invalid filter and returns every message.
+//! Verifies for the puller that a broker can parse an SQL filter. In a pull, a broker silently ignores an
+//! invalid filter and returns every message.
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
@@ -65,7 +66,8 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
     }
 }
 
-/// Resends a pull that returned messages, with the filter changed to match nothing. If messages still come back, the broker cannot parse the filter.
+/// Resends a pull that returned messages, with the filter changed to match nothing. If messages still come
+/// back, the broker cannot parse the filter.
 pub(super) async fn prove(target: &PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
     // The line break terminates a trailing SQL comment in the filter.
     let nothing =

@@ -1,4 +1,5 @@
-//! Predicts a queue's next responses from earlier ones, for pipelining: how many offsets each will cover, and how many pulls to keep in flight.
+//! Predicts a queue's next responses from earlier ones, for pipelining: how many offsets each will cover, and
+//! how many pulls to keep in flight.
 
 use tokio::time::Instant;
 
@@ -35,7 +36,8 @@ pub(super) struct Asked {
 }
 
 impl Forecast {
-    /// Records the round trip of a pull that completed at `now`, with `buffered` messages in the queue's buffer.
+    /// Records the round trip of a pull that completed at `now`, with `buffered` messages in the queue's
+    /// buffer.
     pub(super) fn arrived(&mut self, asked: Asked, buffered: usize, now: Instant) {
         self.depth.end(asked.flight, buffered, self.stride.map_or(MAX_BATCH, |stride| stride.messages), now);
     }
@@ -71,7 +73,8 @@ impl Stride {
         (self.offsets.saturating_mul(messages.min(self.messages) as i64) / self.messages as i64).max(1)
     }
 
-    /// A larger request that tests whether the broker now returns more, because messages are in its memory again or its limits were raised. Any extra messages overlap the next response.
+    /// A larger request that tests whether the broker now returns more, because messages are in its memory
+    /// again or its limits were raised. Any extra messages overlap the next response.
     pub(super) fn probe(self) -> Self {
         let max = if self.bytes <= MAX_PROBED_BYTES { MAX_STRIDE } else { MAX_BATCH };
         let is_filtered = self.offsets > self.messages as i64;

@@ -45,7 +45,8 @@ impl Pacer {
     pub(super) fn schedule(&mut self, end: StepEnd, now: Instant) {
         self.due = match (end, self.pull_sent.take()) {
             (StepEnd::Progress, _) => now,
-            // Avoid a busy loop: a broker may return empty responses immediately, and an application may seek repeatedly.
+            // Avoid a busy loop: a broker may return empty responses immediately, and an application may seek
+            // repeatedly.
             (StepEnd::Quiet | StepEnd::Interrupted, Some(sent)) => sent + MIN_PAUSE,
             // No pull was wasted, but a seek must not shorten the pause after a failure.
             (StepEnd::Quiet | StepEnd::Interrupted, None) => self.due,

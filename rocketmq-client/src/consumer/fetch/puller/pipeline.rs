@@ -1,6 +1,8 @@
 //! Pipelined pulls: several requests in flight for one queue, at predicted offsets.
 //!
-//! The puller drives a pipeline in its own task while the queue has a backlog. A broker responds in any order, and a response may stop short of the next pull's offset or overlap it. The pipeline returns responses in offset order, and sends extra pulls to fill gaps. The buffer drops duplicates.
+//! The puller drives a pipeline in its own task while the queue has a backlog. A broker responds in any
+//! order, and a response may stop short of the next pull's offset or overlap it. The pipeline returns
+//! responses in offset order, and sends extra pulls to fill gaps. The buffer drops duplicates.
 //!
 //! Each pull holds a [`Credit`], which reserves buffer capacity until it is dropped.
 
@@ -24,7 +26,8 @@ use crate::{
     protocol::consume::pull::{PullResponse, PullResult, PullStatus},
 };
 
-/// The pulls for one queue's backlog. Dropping the pipeline cancels them. If a late response reports an offset reset, a task spawned by `resets::pull` still applies it.
+/// The pulls for one queue's backlog. Dropping the pipeline cancels them. If a late response reports an
+/// offset reset, a task spawned by `resets::pull` still applies it.
 pub(super) struct Pipeline<'a> {
     target: &'a PullTarget<'a>,
     /// Each future returns its pull's offset with the result.
@@ -67,7 +70,9 @@ impl<'a> Pipeline<'a> {
         pipeline
     }
 
-    /// Keeps pulls in flight, and waits for the next response in offset order. Returns `None` if no pull is left or the responses are unusable. The puller then continues with a single pull, which handles the cause.
+    /// Keeps pulls in flight, and waits for the next response in offset order. Returns `None` if no pull is
+    /// left or the responses are unusable. The puller then continues with a single pull, which handles the
+    /// cause.
     pub(super) async fn next(
         &mut self,
         forecast: &mut Forecast,
@@ -99,7 +104,8 @@ impl<'a> Pipeline<'a> {
             let pulled = read(self.target.queue, body, asked.offset, &response);
             let is_unreadable = |content: &EntryContent| matches!(content, EntryContent::Unreadable(_));
             if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
-                // This response overlaps the previous one. An unreadable record has no reliable offset, so it may have been reported already. Fall back to a single pull at the exact offset.
+                // This response overlaps the previous one. An unreadable record has no reliable offset, so it
+                // may have been reported already. Fall back to a single pull at the exact offset.
                 forecast.stride = None;
                 return Ok(None);
             }
@@ -114,7 +120,8 @@ impl<'a> Pipeline<'a> {
         queue.read(|state| state.cursor.next_offset_in(*epoch))?
     }
 
-    /// Sends a pull at `offset` if the first pending pull starts later. Returns false if there is a gap, but no capacity or no size estimate to fill it.
+    /// Sends a pull at `offset` if the first pending pull starts later. Returns false if there is a gap, but
+    /// no capacity or no size estimate to fill it.
     fn fill_gap(&mut self, offset: i64, forecast: &Forecast) -> bool {
         let next = match self.pulls.first_key_value() {
             Some((&next, _)) if next > offset => next,
@@ -174,7 +181,8 @@ impl<'a> Pipeline<'a> {
         self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
     }
 
-    /// Stores the response to the pull at `from` until its turn. Returns false if the response does not advance through the backlog, or is too large to keep.
+    /// Stores the response to the pull at `from` until its turn. Returns false if the response does not
+    /// advance through the backlog, or is too large to keep.
     fn keep(
         &mut self,
         from: i64,

@@ -1,6 +1,7 @@
 //! Chooses whether the puller reads from the master or from a replica.
 //!
-//! Each response suggests a server for the next pull. The master suggests a replica for old messages even if the replica does not have them. After a replica fails, suggestions are therefore ignored for a while.
+//! Each response suggests a server for the next pull. The master suggests a replica for old messages even if
+//! the replica does not have them. After a replica fails, suggestions are therefore ignored for a while.
 
 use std::time::Duration;
 

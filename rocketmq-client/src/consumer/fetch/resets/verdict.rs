@@ -1,6 +1,7 @@
 //! Decides how an assigned queue reacts to the offset that its broker has stored.
 //!
-//! The broker does not record who stored an offset. It could come from a reset, from a late commit, or from a restarted broker's saved state. The queue therefore adopts it in only two cases, and warns in the others.
+//! The broker does not record who stored an offset. It could come from a reset, from a late commit, or from a
+//! restarted broker's saved state. The queue therefore adopts it in only two cases, and warns in the others.
 
 /// A stored offset, and what the queue knew when it read that offset.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +38,8 @@ pub(super) fn decide(evidence: Evidence) -> Verdict {
     if is_expected || stored == position {
         Verdict::Agreed
     } else if recent_start.is_some_and(|start| stored < start) {
-        // The broker may have reported a reset to the previous owner's pull. If this is a late commit instead, rewinding only causes duplicates.
+        // The broker may have reported a reset to the previous owner's pull. If this is a late commit
+        // instead, rewinding only causes duplicates.
         Verdict::Rewind
     } else if is_passed {
         Verdict::IgnoreEarlier
@@ -56,7 +58,8 @@ mod tests {
 
     #[test]
     fn only_an_offset_below_a_recent_start_or_a_later_one_of_a_returning_master_is_followed() {
-        // The queue has begun at 10, committed 15, would commit 20, and has handed out the messages before 25.
+        // The queue has begun at 10, committed 15, would commit 20, and has handed out the messages
+        // before 25.
         for (stored, just_taken, running, begun_at_replica) in [
             (9, Rewind, IgnoreEarlier, IgnoreEarlier),
             (10, IgnoreEarlier, IgnoreEarlier, IgnoreEarlier),

@@ -1,6 +1,8 @@
 //! Sends a member's lock and unlock requests to one broker. Only that broker's assignment task uses it.
 //!
-//! Ordered members lock in the group's name, as Java members do. Unordered members take an advisory lock under another name, whose release tells the next owner that the offset is final. They cannot use the group's name, because brokers would then turn the retries of Java members into dead letters.
+//! Ordered members lock in the group's name, as Java members do. Unordered members take an advisory lock
+//! under another name, whose release tells the next owner that the offset is final. They cannot use the
+//! group's name, because brokers would then turn the retries of Java members into dead letters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +38,8 @@ pub(super) struct Locks {
     broker: Arc<str>,
     /// The locks that the member may hold and does not need, each with the time when it was abandoned.
     unneeded: BTreeMap<MessageQueue, Instant>,
-    /// The locks that an unconfirmed unlock request may still remove, and until when. An ordered member does not rely on these locks.
+    /// The locks that an unconfirmed unlock request may still remove, and until when. An ordered member does
+    /// not rely on these locks.
     doubtful: BTreeMap<MessageQueue, Instant>,
 }
 
@@ -53,7 +56,8 @@ impl Locks {
         listed.or_else(|| topics.find_map(|topic| routes.unlisted_master(&topic.name, &self.broker)))
     }
 
-    /// Acquires or renews the locks of `queues`. Returns the queues whose lock was granted and is not in doubt.
+    /// Acquires or renews the locks of `queues`. Returns the queues whose lock was granted and is not in
+    /// doubt.
     pub(super) async fn lock(
         &mut self,
         queues: Vec<MessageQueue>,
@@ -143,7 +147,8 @@ impl Locks {
         self.member.qualified_group() + if self.member.needs_locks() { "" } else { ADVISORY }
     }
 
-    /// Logs `error` at most once a minute, and returns it. A transient error also refreshes the routes, because the broker may have moved.
+    /// Logs `error` at most once a minute, and returns it. A transient error also refreshes the routes,
+    /// because the broker may have moved.
     fn failed(&self, error: ReceiveError) -> ReceiveError {
         let Member { client, fetcher, group, .. } = &*self.member;
         if !error.is_permanent() {
@@ -169,5 +174,6 @@ impl Locks {
     }
 }
 
-/// The suffix added to the group name for advisory locks. Members of other releases use the same suffix, so it cannot change.
+/// The suffix added to the group name for advisory locks. Members of other releases use the same suffix, so
+/// it cannot change.
 const ADVISORY: &str = "%handover";

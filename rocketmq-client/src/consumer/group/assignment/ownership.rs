@@ -1,6 +1,8 @@
 //! An owned queue, from its acquisition to its last commit and removal. [`Phase`] lists the steps.
 //!
-//! On each iteration, the broker's assignment task calls [`QueueOwnership::advance`] and then [`QueueOwnership::remove_if_over`]. Neither sends a request: the commit task in `fetch/commit.rs` commits, and the assignment task unlocks.
+//! On each iteration, the broker's assignment task calls [`QueueOwnership::advance`] and then
+//! [`QueueOwnership::remove_if_over`]. Neither sends a request: the commit task in `fetch/commit.rs` commits,
+//! and the assignment task unlocks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +19,8 @@ use crate::consumer::{
     offsets::position::log_leftovers,
 };
 
-/// A queue that the member owns. Dropping this value only updates a metric. If the runtime shuts down, the queue therefore stays in the buffer for the next task to adopt.
+/// A queue that the member owns. Dropping this value only updates a metric. If the runtime shuts down, the
+/// queue therefore stays in the buffer for the next task to adopt.
 pub(super) struct QueueOwnership {
     member: Arc<Member>,
     pub(super) queue: Queue,
@@ -27,10 +30,12 @@ pub(super) struct QueueOwnership {
     pub(super) is_wanted: bool,
     /// When the queue left the share.
     given_up_at: Option<Instant>,
-    /// Set while the member is closed and no receiver takes the queue's next message: when that wait began, and the receivers' state at that time.
+    /// Set while the member is closed and no receiver takes the queue's next message: when that wait began,
+    /// and the receivers' state at that time.
     untaken: Option<(Instant, IdleReceivers)>,
     released_at: Option<Instant>,
-    /// The call of `before_release`, if configured. It starts once the released queue's handlers have finished.
+    /// The call of `before_release`, if configured. It starts once the released queue's handlers have
+    /// finished.
     hook: Option<ReleaseHook>,
     /// The offset to commit, and since when it has been stalled at an unfinished message.
     standing: (Option<i64>, Instant),
@@ -39,7 +44,8 @@ pub(super) struct QueueOwnership {
 /// The state of a closed member in which no message of any queue is in progress.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct IdleReceivers {
-    /// The number of finished messages across all queues. If it has grown, a receiver was active between two checks.
+    /// The number of finished messages across all queues. If it has grown, a receiver was active between two
+    /// checks.
     finished: u64,
 }
 
@@ -96,7 +102,8 @@ impl QueueOwnership {
         self.queue.update(|state| state.advance(Phase::Draining));
     }
 
-    /// Cancels the hand-over, because the queue is back in the share. A queue that was already released is acquired again after its removal.
+    /// Cancels the hand-over, because the queue is back in the share. A queue that was already released is
+    /// acquired again after its removal.
     pub(super) fn keep(&mut self) {
         self.is_wanted = true;
         self.given_up_at = None;
@@ -117,7 +124,8 @@ impl QueueOwnership {
     fn stop_at(&self) -> Option<Instant> {
         let since =
             match (self.given_up_at, self.queue.read(|state| state.lifecycle.last_progress()).flatten()) {
-                // The next owner of an ordered queue waits for the lock indefinitely, so each finished message restarts the timeout.
+                // The next owner of an ordered queue waits for the lock indefinitely, so each finished
+                // message restarts the timeout.
                 (Some(at), Some(progress)) if self.member.needs_locks() => Some(at.max(progress)),
                 (at, _) => at,
             };
@@ -137,7 +145,8 @@ impl QueueOwnership {
         };
     }
 
-    /// Checks the lease, releases the queue if it has drained or its deadline has passed, and warns of a stalled offset.
+    /// Checks the lease, releases the queue if it has drained or its deadline has passed, and warns of a
+    /// stalled offset.
     pub(super) fn advance(&mut self, idle: Option<IdleReceivers>, now: Instant) {
         if self.queue.read(|state| state.has_lease(now)) == Some(false) {
             self.lose("its lock was not renewed in time");
@@ -190,7 +199,8 @@ impl QueueOwnership {
         }
     }
 
-    /// Removes a released queue once its cancelled handlers have stopped, `before_release` has completed, and the offset is committed. Returns `None` until then. No commit is sent after the removal.
+    /// Removes a released queue once its cancelled handlers have stopped, `before_release` has completed, and
+    /// the offset is committed. Returns `None` until then. No commit is sent after the removal.
     pub(super) fn remove_if_over(&mut self, now: Instant) -> Option<Removed> {
         let released_at = self.released_at?;
         if self.queue.read(|state| state.lifecycle.in_progress())? > 0 && now - released_at < STOP_LIMIT {
@@ -205,7 +215,8 @@ impl QueueOwnership {
             return None;
         }
         self.queue.fetcher.update(|buffer| {
-            // The commit task enforces this limit itself, because it may retry without a gap in which this task could remove the queue.
+            // The commit task enforces this limit itself, because it may retry without a gap in which this
+            // task could remove the queue.
             buffer.update(self.queue.id, |state| state.stored.retry_until = Some(released_at + COMMIT_LIMIT));
             let state = buffer.get(self.queue.id)?;
             let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
@@ -243,7 +254,9 @@ impl Drop for QueueOwnership {
     }
 }
 
-/// How long a released queue waits for its cancelled handlers, which need one more poll to stop. The wait is limited because a handler that blocks its thread, or work on a message from `receive`, cannot be cancelled.
+/// How long a released queue waits for its cancelled handlers, which need one more poll to stop. The wait is
+/// limited because a handler that blocks its thread, or work on a message from `receive`, cannot be
+/// cancelled.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
 /// How long a failed last commit is retried.
 const COMMIT_LIMIT: Duration = Duration::from_secs(2);

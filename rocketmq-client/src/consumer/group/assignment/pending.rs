@@ -1,6 +1,8 @@
 //! A queue that is assigned to the member but not acquired yet.
 //!
-//! The broker's assignment task requests the lock and reports each result here. This module decides when to try again, and when an unordered member stops waiting for the previous owner and takes the queue without the lock.
+//! The broker's assignment task requests the lock and reports each result here. This module decides when to
+//! try again, and when an unordered member stops waiting for the previous owner and takes the queue without
+//! the lock.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -20,7 +22,8 @@ pub(in crate::consumer::group) struct PendingQueue {
     /// The index of its topic.
     pub(super) topic: usize,
     since: Instant,
-    /// When all members will have seen the route that assigns the queue to this member. Until then, another member may keep the queue.
+    /// When all members will have seen the route that assigns the queue to this member. Until then, another
+    /// member may keep the queue.
     agreed_at: Instant,
     /// The total round-trip time of the lock requests so far.
     in_requests: Duration,
@@ -49,23 +52,28 @@ impl PendingQueue {
         }
     }
 
-    /// Records when the topic's queues last changed. Brokers do not announce such a change, so the other members see it only at their next route lookup.
+    /// Records when the topic's queues last changed. Brokers do not announce such a change, so the other
+    /// members see it only at their next route lookup.
     pub(in crate::consumer::group) fn after_route_change(mut self, at: Option<Instant>) -> Self {
         self.agreed_at = at.map_or(self.since, |at| self.since.max(at + ROUTE_LAG));
         self
     }
 
-    /// Records that a lock request took `round_trip`. `rounds` is the number of round trips that this member would need to read all its offsets at the broker.
+    /// Records that a lock request took `round_trip`. `rounds` is the number of round trips that this member
+    /// would need to read all its offsets at the broker.
     pub(super) fn answered(&mut self, round_trip: Duration, rounds: usize) {
         self.in_requests += round_trip;
-        // The previous owner can have twice the share, and may read it twice: for a regular commit, and for the last one.
+        // The previous owner can have twice the share, and may read it twice: for a regular commit, and for
+        // the last one.
         self.for_reads = round_trip.mul_f64(4.0 * rounds as f64);
     }
 
-    /// Records that another member holds the lock, or that the request failed with `error`. Returns whether to take the queue anyway.
+    /// Records that another member holds the lock, or that the request failed with `error`. Returns whether
+    /// to take the queue anyway.
     pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
         let settings = &member.settings;
-        // A broker that is slow for this member is slow for the previous owner, too, who needs several requests to release the queue.
+        // A broker that is slow for this member is slow for the previous owner, too, who needs several
+        // requests to release the queue.
         let waited = self.since.elapsed().saturating_sub(self.in_requests + self.for_reads);
         self.postpone();
         match error {
@@ -76,7 +84,8 @@ impl PendingQueue {
             {
                 return true;
             }
-            // The previous owner may hold the advisory lock, so wait until it must have finished. The broker does not count as failing.
+            // The previous owner may hold the advisory lock, so wait until it must have finished. The broker
+            // does not count as failing.
             Some(ReceiveError::Unavailable { error, .. }) if !member.needs_locks() && is_unserved(error) => {
                 self.monitor.locked_out();
             }
@@ -86,7 +95,8 @@ impl PendingQueue {
                 self.monitor.locked_out();
             }
         }
-        // A live holder of an advisory lock needs time to notice the rebalance, finish and commit. If no listed member uses advisory locks, the holder is dead, and a shorter wait suffices.
+        // A live holder of an advisory lock needs time to notice the rebalance, finish and commit. If no
+        // listed member uses advisory locks, the holder is dead, and a shorter wait suffices.
         let has_siblings = member.state().siblings.values().any(Option::is_none);
         let route_lag = if self.broken.is_some() { self.agreed_at - self.since } else { Duration::ZERO };
         let (limit, effect) = match (member.needs_locks(), has_siblings) {
@@ -118,7 +128,8 @@ impl PendingQueue {
         self.broken.as_ref().is_some_and(|broken| !broken.contains(id))
     }
 
-    /// Schedules the next attempt. The backoff starts short because most hand-overs are quick, and grows because brokers log each refusal.
+    /// Schedules the next attempt. The backoff starts short because most hand-overs are quick, and grows
+    /// because brokers log each refusal.
     fn postpone(&mut self) {
         self.next_attempt = Instant::now()
             + (self.since.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_secs(1));
@@ -128,5 +139,6 @@ impl PendingQueue {
 const TAKEN: &str = "it is taken, and messages may be repeated";
 /// Extra time in each wait for the previous owner, for its requests and for late timers.
 const MARGIN: Duration = Duration::from_secs(2);
-/// How long a member may take to see a new route: the longest interval between route refreshes (33 s), plus a margin for the lookup and for noticing its result.
+/// How long a member may take to see a new route: the longest interval between route refreshes (33 s), plus a
+/// margin for the lookup and for noticing its result.
 const ROUTE_LAG: Duration = MAX_REFRESH.saturating_add(MARGIN);

@@ -1,4 +1,5 @@
-//! Runs the application's `before_release` hook for one queue, on behalf of `ownership.rs`. Each call has its own task, so that it delays no other queue.
+//! Runs the application's `before_release` hook for one queue, on behalf of `ownership.rs`. Each call has its
+//! own task, so that it delays no other queue.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +25,8 @@ pub(super) struct ReleaseHook {
 }
 
 impl ReleaseHook {
-    /// Spawns the call, which wakes the broker's assignment task when it completes. Returns `None` if there is nothing to call.
+    /// Spawns the call, which wakes the broker's assignment task when it completes. Returns `None` if there
+    /// is nothing to call.
     pub(super) fn begin(member: &Arc<Member>, queue: &Queue) -> Option<Self> {
         let hook = member.settings.before_release.clone().filter(|_| !queue.topic().settings.is_optional)?;
         let released = queue.read(|state| ReleasedQueue {
@@ -73,5 +75,6 @@ async fn time_is_up(member: &Member) {
     }
 }
 
-/// The time that the hook still gets if handlers have used up a shutdown's time: half of the last second, which `stop_time` reserves.
+/// The time that the hook still gets if handlers have used up a shutdown's time: half of the last second,
+/// which `stop_time` reserves.
 const MIN_TIME: Duration = Duration::from_millis(SHUTDOWN_RESERVE.as_millis() as u64 / 2);

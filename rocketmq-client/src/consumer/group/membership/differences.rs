@@ -1,6 +1,8 @@
 //! Warns if other members of the group are configured differently from this member.
 //!
-//! A broker keeps the topics and the message model of the latest heartbeat, and the newest filter. The membership task therefore reads them before its own heartbeat overwrites them, and after another member has joined.
+//! A broker keeps the topics and the message model of the latest heartbeat, and the newest filter. The
+//! membership task therefore reads them before its own heartbeat overwrites them, and after another member
+//! has joined.
 
 use std::collections::BTreeSet;
 

@@ -17,7 +17,8 @@ use crate::{
     },
 };
 
-/// Checks the request mode of the topic with this index at its brokers, once a minute. Retry topics and broadcasting groups have no mode.
+/// Checks the request mode of the topic with this index at its brokers, once a minute. Retry topics and
+/// broadcasting groups have no mode.
 pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize) {
     let topic = &member.fetcher.topics[topic];
     if topic.settings.is_optional || member.is_broadcast() {

@@ -1,6 +1,7 @@
 //! Processes a single message at an operator's request, regardless of who owns its queue.
 //!
-//! The message is put into a temporary queue, which is delivered like any other but never committed, so `run` and `receive` need no special case. [`RemoveOnDrop`] removes that queue afterwards.
+//! The message is put into a temporary queue, which is delivered like any other but never committed, so `run`
+//! and `receive` need no special case. [`RemoveOnDrop`] removes that queue afterwards.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use crate::{
     protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},
 };
 
-/// Passes the message of `request` to the application. The error says why the application has not given a result.
+/// Passes the message of `request` to the application. The error says why the application has not given a
+/// result.
 pub(super) async fn consume(member: &Member, request: &Command) -> Result<ConsumedDirectly, String> {
     if member.fetcher.settings.choose_start.is_some() {
         tracing::warn!(group = %member.group, "an operator's message is refused: {OWN_OFFSETS}");
@@ -58,7 +60,8 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
     })
 }
 
-/// Processes one message. The inner result is the application's. The outer error explains why the application gave no result.
+/// Processes one message. The inner result is the application's. The outer error explains why the application
+/// gave no result.
 async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(), String>, String> {
     let group = &member.group;
     let message_id = Excerpt::name(message.message_id());

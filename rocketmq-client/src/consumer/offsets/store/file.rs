@@ -1,6 +1,7 @@
 //! The local offsets file of a broadcasting consumer. docs/reference/groups.md describes the format.
 //!
-//! The commit loops of all brokers store offsets concurrently. Each updates the in-memory map, and then waits for a write of the whole file on a blocking thread.
+//! The commit loops of all brokers store offsets concurrently. Each updates the in-memory map, and then waits
+//! for a write of the whole file on a blocking thread.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,7 +39,8 @@ pub(crate) struct OffsetFile {
     revision: AtomicU64,
     /// The revision that is on disk. The lock serializes calls to `store`.
     written: tokio::sync::Mutex<u64>,
-    /// The `.lock` file that excludes other consumers. `None` after the close. The mutex is held during a write, so the close waits for it.
+    /// The `.lock` file that excludes other consumers. `None` after the close. The mutex is held during a
+    /// write, so the close waits for it.
     lock: Mutex<Option<File>>,
 }
 
@@ -155,7 +157,8 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Resolves `path` to the absolute path of the real file, so that writes do not replace a symbolic link or depend on the working directory.
+/// Resolves `path` to the absolute path of the real file, so that writes do not replace a symbolic link or
+/// depend on the working directory.
 fn resolve(path: &Path) -> Result<PathBuf, Box<dyn Error>> {
     match fs::canonicalize(path) {
         Ok(target) if target.is_file() => Ok(target),

@@ -1,8 +1,10 @@
 //! Copies committed offsets to replicas.
 //!
-//! A replica syncs offsets from its master only occasionally. Without copies, a consumer that starts while the master is down would get duplicates, and a group could look new after an election.
+//! A replica syncs offsets from its master only occasionally. Without copies, a consumer that starts while
+//! the master is down would get duplicates, and a group could look new after an election.
 //!
-//! The offset store calls [`ReplicaCopies::add`] with each commit. One background task sends copies, while the next waits for it and then takes all offsets that have accumulated.
+//! The offset store calls [`ReplicaCopies::add`] with each commit. One background task sends copies, while
+//! the next waits for it and then takes all offsets that have accumulated.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -44,9 +46,11 @@ pub(super) struct ReplicaCopies {
     address_check: OptionalAddressCheck,
     /// The latest offsets that no task has taken yet, by replica.
     pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
-    /// The offsets that replicas have confirmed. Locked while copies are sent, so that an older copy cannot overwrite a newer one.
+    /// The offsets that replicas have confirmed. Locked while copies are sent, so that an older copy cannot
+    /// overwrite a newer one.
     copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
-    /// Whether a replica reported its end offset only in response to a pull. Later copies then skip the offset query.
+    /// Whether a replica reported its end offset only in response to a pull. Later copies then skip the
+    /// offset query.
     pulls_for_ends: AtomicBool,
     running: TaskTracker,
 }
@@ -100,7 +104,8 @@ impl ReplicaCopies {
         copied.extend(confirmed.into_iter().flatten());
     }
 
-    /// Copies `offsets` to one replica, and returns those that were confirmed. Stops at the first transport error, because a later commit schedules the offsets again.
+    /// Copies `offsets` to one replica, and returns those that were confirmed. Stops at the first transport
+    /// error, because a later commit schedules the offsets again.
     async fn copy_all(
         &self,
         replica: Peer,
@@ -108,7 +113,8 @@ impl ReplicaCopies {
     ) -> Vec<((Peer, MessageQueue), i64)> {
         let mut confirmed = Vec::new();
         let offsets = Vec::from_iter(offsets);
-        // Send each topic's first copy alone: a broker can lose one of a group's first two commits if they arrive concurrently.
+        // Send each topic's first copy alone: a broker can lose one of a group's first two commits if they
+        // arrive concurrently.
         let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic() == other.topic());
         let rounds =
             Vec::from_iter(topics.flat_map(|all| [&all[..1]].into_iter().chain(all[1..].chunks(MAX_COPIES))));
@@ -123,7 +129,8 @@ impl ReplicaCopies {
             for ((queue, _), copied) in round.iter().zip(join_all(copies).await) {
                 match copied {
                     Ok(offset) => confirmed.push(((replica.clone(), queue.clone()), offset)),
-                    // The replica may be down. The master does not depend on it, so this is not worth a warning.
+                    // The replica may be down. The master does not depend on it, so this is not worth a
+                    // warning.
                     Err(error @ OperationError::Transport(_)) => {
                         tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
                         return confirmed;
@@ -155,7 +162,8 @@ impl ReplicaCopies {
         self.copy(replica, queue, offset).await
     }
 
-    /// Copies one offset, and returns the value stored. It is capped at the replica's end offset, because after an election the replica would assign the higher offsets to new messages.
+    /// Copies one offset, and returns the value stored. It is capped at the replica's end offset, because
+    /// after an election the replica would assign the higher offsets to new messages.
     async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
         let namespace = self.routes.namespace();
         let group = namespace.qualify(&self.group);
@@ -186,7 +194,8 @@ impl ReplicaCopies {
         Ok(offset)
     }
 
-    /// Queries the queue's end offset at a replica. The offset query needs the `GET` permission. A pull also reports the end, but a replica serves pulls only with `slaveReadEnable`.
+    /// Queries the queue's end offset at a replica. The offset query needs the `GET` permission. A pull also
+    /// reports the end, but a replica serves pulls only with `slaveReadEnable`.
     async fn end(&self, at: &QueueOffsets<'_>, group: &str, offset: i64) -> Result<i64, OperationError> {
         if !self.pulls_for_ends.load(Relaxed)
             && let Ok(end) = at.offset::<MaxOffset<'_>>(&at.header()).await
@@ -207,7 +216,8 @@ pub(super) const fn is_unknown_group(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { code: code::SUBSCRIPTION_GROUP_NOT_EXIST, .. })
 }
 
-/// Makes the server at `peer` create `group`, if it creates groups automatically. A commit does not trigger that. A pull for a nonexistent queue does, and has no other effect.
+/// Makes the server at `peer` create `group`, if it creates groups automatically. A commit does not trigger
+/// that. A pull for a nonexistent queue does, and has no other effect.
 pub(super) async fn create_group(
     transport: &Transport,
     routes: &Routes,

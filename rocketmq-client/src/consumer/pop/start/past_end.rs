@@ -1,4 +1,5 @@
-//! Corrects a POP group's offset if it is past the end of a queue. The broker reads that offset itself, so the correction has to be committed.
+//! Corrects a POP group's offset if it is past the end of a queue. The broker reads that offset itself, so
+//! the correction has to be committed.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
@@ -25,7 +26,8 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// Moves the `used` offsets of a POP group at `peer` back if they are past the ends of their queues. The broker would skip to the end.
+/// Moves the `used` offsets of a POP group at `peer` back if they are past the ends of their queues. The
+/// broker would skip to the end.
 pub(super) async fn commit_within_queues(
     store: &OffsetStore,
     peer: &Peer,
@@ -65,7 +67,8 @@ fn commit_within_queue<'f>(
                 Ok((Origin::of(status, &response, offset), response))
             }
         };
-        // Some brokers continue POP where the group's last pull ended, so always finish by pulling the message just before the offset.
+        // Some brokers continue POP where the group's last pull ended, so always finish by pulling the
+        // message just before the offset.
         let search = async {
             let (_, PullResponse { min_offset, max_offset, .. }) = pull(offset - 1).await?;
             if offset <= max_offset {
@@ -85,7 +88,8 @@ fn commit_within_queue<'f>(
     })
 }
 
-/// Returns a queue's end offset, or `None` if the broker does not serve the request, for example without the `GET` permission.
+/// Returns a queue's end offset, or `None` if the broker does not serve the request, for example without the
+/// `GET` permission.
 async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
     match at.offset::<MaxOffset<'_>>(&at.header()).await {
         Err(error) if is_unserved(&error) => {

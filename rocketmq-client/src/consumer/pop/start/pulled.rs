@@ -1,9 +1,11 @@
 //! Rewinds a group's pull position to its committed offset before a POP consumer starts.
 //!
-//! A broker notes how far each group has pulled. With `popConsumerKVServiceEnable`, unordered POP continues there and not at the committed
-//! offset. So it would skip what an earlier consumer of the group had in its buffer.
+//! A broker notes how far each group has pulled. With `popConsumerKVServiceEnable`, unordered POP continues
+//! there and not at the committed offset. So it would skip what an earlier consumer of the group had in its
+//! buffer.
 //!
-//! POP itself leaves the committed offset one response behind until its next request. The two cases cannot be told apart, so starting at such a broker can redeliver one response per queue.
+//! POP itself leaves the committed offset one response behind until its next request. The two cases cannot be
+//! told apart, so starting at such a broker can redeliver one response per queue.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -26,7 +28,8 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// Makes POP continue at the committed offsets in `queues`, which are of one topic at the broker `peer`. Cancel safe.
+/// Makes POP continue at the committed offsets in `queues`, which are of one topic at the broker `peer`.
+/// Cancel safe.
 ///
 /// Only warns if the broker refuses or ignores the necessary pulls. Returned errors are transient.
 pub(super) async fn rewind(
@@ -49,7 +52,8 @@ pub(super) async fn rewind(
     stream::iter(others).buffer_unordered(MAX_PULLS).try_collect().await
 }
 
-/// Rewinds one queue to `offset`. `is_known` says whether the broker has shown that the group has pulled past it.
+/// Rewinds one queue to `offset`. `is_known` says whether the broker has shown that the group has pulled past
+/// it.
 fn rewind_queue<'a>(
     store: &'a OffsetStore,
     peer: &'a Peer,
@@ -82,7 +86,8 @@ fn rewind_queue<'a>(
     })
 }
 
-/// Returns the committed offsets that are behind the group's pull position, for the topic and broker of `queue`. `None` if the broker does not report them, for example without the `GET` permission.
+/// Returns the committed offsets that are behind the group's pull position, for the topic and broker of
+/// `queue`. `None` if the broker does not report them, for example without the `GET` permission.
 async fn uncommitted_pulls(
     store: &OffsetStore,
     peer: &Peer,
@@ -107,7 +112,8 @@ async fn uncommitted_pulls(
         .collect()
 }
 
-/// Returns the committed offsets of `queues`. Skips queues that have none, or whose broker refuses the request.
+/// Returns the committed offsets of `queues`. Skips queues that have none, or whose broker refuses the
+/// request.
 async fn committed(
     store: &OffsetStore,
     queues: &[MessageQueue],

@@ -33,7 +33,8 @@ struct WatchedQueue {
 }
 
 impl QueueWatch {
-    /// Returns the cause for `observation`. `hindrance` is a failing hook or broker, and `usual_time` is the average handler duration.
+    /// Returns the cause for `observation`. `hindrance` is a failing hook or broker, and `usual_time` is the
+    /// average handler duration.
     pub(super) fn cause(
         &mut self,
         observation: &Observation,
@@ -50,7 +51,8 @@ impl QueueWatch {
             let hung = of_queue.filter(|cause| cause.bottleneck == Bottleneck::Message);
             return Cause { bottleneck, message: hung.and_then(|cause| cause.message) };
         }
-        // If messages are ready and handlers are free, the limit is something that the consumer cannot see, such as the CPU.
+        // If messages are ready and handlers are free, the limit is something that the consumer cannot see,
+        // such as the CPU.
         let otherwise = if observation.has_ready { Bottleneck::Unknown } else { Bottleneck::Nothing };
         of_queue.unwrap_or(Cause { bottleneck: observation.awaited.unwrap_or(otherwise), message: None })
     }
@@ -86,7 +88,8 @@ impl QueueWatch {
     }
 }
 
-/// Returns the bottleneck that affects all queues, if any. `has_progress` tells whether any message has finished since the previous observation.
+/// Returns the bottleneck that affects all queues, if any. `has_progress` tells whether any message has
+/// finished since the previous observation.
 fn of_all_queues(observation: &Observation, has_progress: bool) -> Option<Bottleneck> {
     let &Observation { is_paused, has_ready, is_throttled, busy_handlers, max_handlers, .. } = observation;
     if is_paused {
@@ -105,6 +108,7 @@ fn of_all_queues(observation: &Observation, has_progress: bool) -> Option<Bottle
     }
 }
 
-/// A message counts as hung once it has taken at least this long, and [`HANG_FACTOR`] times as long as the average.
+/// A message counts as hung once it has taken at least this long, and [`HANG_FACTOR`] times as long as the
+/// average.
 const MIN_HANG: Duration = Duration::from_secs(30);
 const HANG_FACTOR: u32 = 10;

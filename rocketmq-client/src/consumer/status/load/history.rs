@@ -76,7 +76,8 @@ impl History {
         load
     }
 
-    /// Returns the cause shared by more than half of the recent samples, with the details of the latest such sample.
+    /// Returns the cause shared by more than half of the recent samples, with the details of the latest such
+    /// sample.
     fn prevailing_cause(&self) -> Cause {
         let samples = self.recent().len();
         let prevails = |bottleneck: &Bottleneck| {
@@ -96,7 +97,8 @@ impl History {
         else {
             return false;
         };
-        // After a burst the lag is higher than before, but the consumer has not been limited for the whole minute.
+        // After a burst the lag is higher than before, but the consumer has not been limited for the whole
+        // minute.
         let unlimited = self.samples.iter().filter(|it| it.cause.bottleneck == Bottleneck::Nothing).count();
         // The lag of a busy consumer that keeps up also rises now and then.
         let noise = MIN_GROWTH.max((load.per_second(load.ended()) * NOISE.as_secs_f64()) as u64);
@@ -118,6 +120,7 @@ impl History {
 pub(super) const PERIOD: usize = 28;
 /// The minimum number of samples for a diagnosis.
 const MIN_SAMPLES: usize = 5;
-/// The lag counts as growing only if it exceeds its minimum by this many messages, and by as many as the consumer handles in [`NOISE`].
+/// The lag counts as growing only if it exceeds its minimum by this many messages, and by as many as the
+/// consumer handles in [`NOISE`].
 const MIN_GROWTH: u64 = 10;
 const NOISE: Duration = Duration::from_secs(5);

@@ -1,6 +1,7 @@
 //! The messages at brokers that have left the route.
 //!
-//! Name servers forget a dead broker, and its queues then vanish from all lag figures. Only the consumer that was reading them knows their backlog.
+//! Name servers forget a dead broker, and its queues then vanish from all lag figures. Only the consumer that
+//! was reading them knows their backlog.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ impl KnownBacklogs {
         observed: &[(MessageQueue, u64)],
         state_of: impl Fn(&MessageQueue) -> BrokerState,
     ) -> Vec<MissingBroker> {
-        // At a serving broker, a queue that is no longer read has another owner. At a failing one, it may only have lost its lock: name
-        // servers take two minutes to give up a silent broker.
+        // At a serving broker, a queue that is no longer read has another owner. At a failing one, it may
+        // only have lost its lock: name servers take two minutes to give up a silent broker.
         self.0.retain(|queue, _| state_of(queue) != BrokerState::Serving);
         for (queue, messages) in observed {
             match messages {

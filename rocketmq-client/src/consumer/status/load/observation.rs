@@ -43,11 +43,13 @@ pub(crate) struct QueueObservation {
     pub(crate) first_unfinished: Option<i64>,
     /// How many later messages have started without waiting for `first_unfinished`.
     pub(crate) overtaken: u64,
-    /// What the queue's next messages are waiting for, other than a receiver. If the cause is ordering, also the offset of a message involved.
+    /// What the queue's next messages are waiting for, other than a receiver. If the cause is ordering, also
+    /// the offset of a message involved.
     pub(crate) wait: Option<(Bottleneck, Option<i64>)>,
 }
 
-/// Counts a consumer's successes and failures, both from handlers and from deliveries that the application settles itself.
+/// Counts a consumer's successes and failures, both from handlers and from deliveries that the application
+/// settles itself.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
     /// `Relaxed`, because it guards no other memory.

@@ -10,8 +10,9 @@ use rocketmq_transport::{Certainty, Stage};
 
 use crate::protocol::produce::end_transaction::EndTransaction;
 
-/// Commits that may not have taken effect, returned by [`Producer::confirm_commits`](crate::Producer::confirm_commits). Their messages
-/// are delivered only if a producer of the group answers the broker's check.
+/// Commits that may not have taken effect, returned by
+/// [`Producer::confirm_commits`](crate::Producer::confirm_commits). Their messages are delivered only if a
+/// producer of the group answers the broker's check.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnconfirmedCommits {
@@ -59,7 +60,8 @@ impl fmt::Display for UnconfirmedCommits {
 
 impl std::error::Error for UnconfirmedCommits {}
 
-/// Decisions by message id. Unconfirmed commits have a limit of their own, so that other transactions do not displace them.
+/// Decisions by message id. Unconfirmed commits have a limit of their own, so that other transactions do not
+/// displace them.
 #[derive(Debug, Default)]
 pub(super) struct EndedTransactions {
     decisions: HashMap<Arc<str>, EndedEntry>,

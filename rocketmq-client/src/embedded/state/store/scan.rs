@@ -14,8 +14,8 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// Reads `queue` from offset `from` on, until `max_messages` match, or a limit on the bytes returned or on the
-    /// messages examined is reached.
+    /// Reads `queue` from offset `from` on, until `max_messages` match, or a limit on the bytes returned or
+    /// on the messages examined is reached.
     pub(super) fn new<'a>(
         queue: impl ExactSizeIterator<Item = &'a RetainedMessage>,
         from: i64,

@@ -37,8 +37,8 @@ struct ConsumeQueue {
 }
 
 impl StoredTopic {
-    /// The queue for a message that requests queue `requested`. A negative number leaves the choice to the broker,
-    /// which takes the writable queues in turn.
+    /// The queue for a message that requests queue `requested`. A negative number leaves the choice to the
+    /// broker, which takes the writable queues in turn.
     pub(super) fn choose_queue(
         &mut self,
         requested: i32,
@@ -56,7 +56,8 @@ impl StoredTopic {
         }))
     }
 
-    /// Appends a message to a queue. The caller notifies those who wait for it, outside the lock of the store.
+    /// Appends a message to a queue. The caller notifies those who wait for it, outside the lock of the
+    /// store.
     pub(super) fn append(
         &mut self,
         broker: usize,
@@ -95,8 +96,8 @@ impl StoredTopic {
         queue.map_or(&[], |queue| &queue.indexes)
     }
 
-    /// Notified of each message that arrives in a queue of this topic. A negative number stands for all queues at all
-    /// brokers.
+    /// Notified of each message that arrives in a queue of this topic. A negative number stands for all
+    /// queues at all brokers.
     pub(super) fn arrivals(&mut self, queue: QueueKey<'_>) -> Arc<Notify> {
         let arrivals = match map_key(queue) {
             Some(key) => &mut self.queues.entry(key).or_default().arrivals,

@@ -102,8 +102,8 @@ fn a_broker_that_is_not_usable_any_more_is_no_alternative() {
     assert_eq!(alternative(&tried), Alternative::Unavailable);
 }
 
-/// The order in which a send with `turn` tries the brokers a, b and c, each once, with the alternative at each
-/// attempt.
+/// The order in which a send with `turn` tries the brokers a, b and c, each once, with the alternative at
+/// each attempt.
 fn order(turn: u64, health: [Health; 3]) -> Vec<(String, Alternative)> {
     let route = route();
     let mut tried = TriedBrokers::default();

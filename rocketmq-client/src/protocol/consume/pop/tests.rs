@@ -1,4 +1,5 @@
-//! Requests and responses are read as they were written, and the handles of messages follow the rules of Java.
+//! Requests and responses are read as they were written, and the handles of messages follow the rules of
+//! Java.
 
 use std::collections::BTreeMap;
 

@@ -172,7 +172,8 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Polls every waiter that was woken or has expired, as their tasks would. Afterwards each first waiter must be blocked.
+    /// Polls every waiter that was woken or has expired, as their tasks would. Afterwards each first waiter
+    /// must be blocked.
     fn poll_all_ready(&mut self) {
         let is_ready =
             |queued: &Queued<'_>, now| queued.waiter.was_woken() || queued.deadline.is_expired(now);

@@ -92,7 +92,8 @@ impl User {
     }
 }
 
-/// The number of rounds until a waiter for `bytes` is woken, if all `users` try to acquire after each release; `None` if it starves.
+/// The number of rounds until a waiter for `bytes` is woken, if all `users` try to acquire after each
+/// release; `None` if it starves.
 fn rounds_until_served(users: &[User], class: Class, bytes: u64) -> Option<usize> {
     let tree = BudgetTree::new(LIMITS);
     let peers: Vec<_> = (0..PEERS).map(|_| tree.peer()).collect();

@@ -2,11 +2,12 @@
 
 use super::*;
 
-/// The effect, whether a response was unsolicited, and the outcome, for a call whose frame was offered at 10 ms.
+/// The effect, whether a response was unsolicited, and the outcome, for a call whose frame was offered at
+/// 10 ms.
 type Expected = (Effect, bool, &'static str);
 
-/// Offers a frame, applies `events` one by one, and settles the frame. `D` is the deadline, `S` the start-by instant, `X` the drop
-/// of the caller, `R` the response.
+/// Offers a frame, applies `events` one by one, and settles the frame. `D` is the deadline, `S` the start-by
+/// instant, `X` the drop of the caller, `R` the response.
 fn offer_and_settle(
     fixture: &Fixture,
     terms: Terms,

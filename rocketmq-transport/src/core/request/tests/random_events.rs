@@ -4,8 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// An event in the life of a request. The writer offers, settles and finishes a frame in this order only; events out of order are
-/// skipped.
+/// An event in the life of a request. The writer offers, settles and finishes a frame in this order only;
+/// events out of order are skipped.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Cancel(Cancellation),

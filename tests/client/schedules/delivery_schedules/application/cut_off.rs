@@ -1,4 +1,5 @@
-//! Detects an unordered member's handler being cancelled. Only a process exit, a reset or the handler's own timeout may cancel it.
+//! Detects an unordered member's handler being cancelled. Only a process exit, a reset or the handler's own
+//! timeout may cancel it.
 
 use std::{mem, thread, time::Duration};
 

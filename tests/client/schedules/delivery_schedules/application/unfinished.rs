@@ -1,4 +1,5 @@
-//! Tells the invariant checker when the application itself keeps a message unfinished. A hand-over then has to redeliver that message and the ones after it.
+//! Tells the invariant checker when the application itself keeps a message unfinished. A hand-over then has
+//! to redeliver that message and the ones after it.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,7 +18,8 @@ impl Handler {
             lock(&self.application.failing).insert((self.process, taken.record));
         }
         match self.group.kind {
-            // These consumers retry the message in place while later messages overtake it. A closed pull consumer does not wait for the retry.
+            // These consumers retry the message in place while later messages overtake it. A closed pull
+            // consumer does not wait for the retry.
             Kind::Pull | Kind::Broadcast => self.report_unfinished(batch, RETRY_PAUSE),
             Kind::KeyOrderedGroup => self.holds(batch, RETRY_PAUSE),
             Kind::Group if self.has_no_safe_retry() => self.holds(batch, UNSENT_RETRY_PAUSE),
@@ -25,7 +27,8 @@ impl Handler {
         }
     }
 
-    /// Whether a queue lock would divert a failed message's copy to the dead-letter queue, and the broker also refuses the check that a send-back needs.
+    /// Whether a queue lock would divert a failed message's copy to the dead-letter queue, and the broker
+    /// also refuses the check that a send-back needs.
     fn has_no_safe_retry(&self) -> bool {
         let (brokers, group) = (self.application.cluster.brokers(), self.group.name);
         !brokers.shows_records
@@ -40,7 +43,8 @@ impl Handler {
         if !self.group.kind.is_alone() {
             return;
         }
-        // A closed consumer no longer retries a failed message, which then keeps the committed offset below later messages that have finished.
+        // A closed consumer no longer retries a failed message, which then keeps the committed offset below
+        // later messages that have finished.
         let queue_of = |record: usize| self.application.cluster.brokers().log[record].queue.clone();
         let overtakes = |taken: &&Taken| {
             let mut earlier = failing.range((self.process, 0)..(self.process, taken.record));
@@ -49,7 +53,8 @@ impl Handler {
         self.report_unfinished(&Vec::from_iter(batch.iter().filter(overtakes).copied()), Duration::ZERO);
     }
 
-    /// Reports that the messages of `batch` stay unfinished for `time`, if that could outlast a hand-over's wait.
+    /// Reports that the messages of `batch` stay unfinished for `time`, if that could outlast a hand-over's
+    /// wait.
     pub(super) fn holds(&self, batch: &[Taken], time: Duration) {
         if time >= self.handover_timeout / 2 {
             self.report_unfinished(batch, time);

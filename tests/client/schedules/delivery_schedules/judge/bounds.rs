@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-/// The maximum time from storing a healthy message until its handler finishes, without faults. A backlog adds its own processing time.
+/// The maximum time from storing a healthy message until its handler finishes, without faults. A backlog adds
+/// its own processing time.
 pub(crate) const DELAY: Duration = Duration::from_secs(20);
-/// The corresponding maximum from the end of a fault. A lock or an invisible time may have to expire first, and a route has to be refreshed.
+/// The corresponding maximum from the end of a fault. A lock or an invisible time may have to expire first,
+/// and a route has to be refreshed.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(120);
 /// How long after its end a fault or deployment can still cause a failed call or a duplicate.
 pub(crate) const AFTERMATH: Duration = Duration::from_secs(45);
@@ -12,7 +14,8 @@ pub(crate) const AFTERMATH: Duration = Duration::from_secs(45);
 /// The requests and dials allowed per idle minute: for each process, and for all queues together.
 pub(crate) const REQUESTS_PER_PROCESS: f64 = 200.0;
 pub(crate) const REQUESTS_OF_QUEUES: f64 = 200.0;
-/// The extra requests per minute and process for a replica. The process's two members poll their member lists there every 2 s, and send heartbeats.
+/// The extra requests per minute and process for a replica. The process's two members poll their member lists
+/// there every 2 s, and send heartbeats.
 pub(crate) const REQUESTS_PER_REPLICA: f64 = 70.0;
 /// The factor by which the request bounds are relaxed around a fault.
 pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
@@ -20,10 +23,13 @@ pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
 pub(crate) const REQUESTS_PER_MESSAGE: f64 = 4.0;
 /// How many times each message or body byte may be fetched on average, without faults.
 pub(crate) const FETCHES: f64 = 1.05;
-/// The extra fetched bytes allowed in a slow cluster. Ten-byte bodies are fetched again for a start, a hand-over or an ordered retry.
+/// The extra fetched bytes allowed in a slow cluster. Ten-byte bodies are fetched again for a start, a
+/// hand-over or an ordered retry.
 pub(crate) const SMALL_FETCHED_BYTES: f64 = 10_000.0;
-/// How many times each byte may be fetched during deployments, with the total counted as at least 1 MB. A new owner refetches the old owner's buffer, and the message before its offset.
+/// How many times each byte may be fetched during deployments, with the total counted as at least 1 MB. A new
+/// owner refetches the old owner's buffer, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 
-/// The allowed heap growth in bytes. Two per-topic tables grow until they reach their caps: a producer's batches (115 KiB) and its metrics (32 KiB).
+/// The allowed heap growth in bytes. Two per-topic tables grow until they reach their caps: a producer's
+/// batches (115 KiB) and its metrics (32 KiB).
 pub(crate) const HEAP_GROWTH: i64 = 256 << 10;

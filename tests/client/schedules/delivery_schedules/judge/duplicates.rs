@@ -1,12 +1,17 @@
-//! The "explained duplicates" invariant: every duplicate needs a cause. A redelivery is a duplicate unless the previous delivery failed.
+//! The "explained duplicates" invariant: every duplicate needs a cause. A redelivery is a duplicate unless
+//! the previous delivery failed.
 //!
-//! An incident is a cause only if it affected the message. It must have hit the message's broker or queue, or a process that held the message, and must have begun before the send finished or the record was committed. The broker model records that evidence as each message's [`Custody`].
+//! An incident is a cause only if it affected the message. It must have hit the message's broker or queue, or
+//! a process that held the message, and must have begun before the send finished or the record was committed.
+//! The broker model records that evidence as each message's [`Custody`].
 //!
 //! The accepted causes depend on how the message is redelivered:
 //!
 //! - To a consumer that kept its queue: an operator, or the handler's timeout.
-//! - Through POP: an operator, a crash, the network or an outage; or the message's own handler, if it was too slow for a shutdown.
-//! - To the queue's next owner, or as another record: also handlers that were too slow for a hand-over, or an orphaned lock.
+//! - Through POP: an operator, a crash, the network or an outage; or the message's own handler, if it was too
+//!   slow for a shutdown.
+//! - To the queue's next owner, or as another record: also handlers that were too slow for a hand-over, or an
+//!   orphaned lock.
 //!
 //! A deployment or a refused send is never a cause.
 
@@ -21,7 +26,8 @@ use crate::support::group_brokers::{Brokers, Custody, Handling};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Delivery {
     pub(crate) record: usize,
-    /// The process number, and how many times the queue has been assigned to that process. `None` with POP, where queues have no owners.
+    /// The process number, and how many times the queue has been assigned to that process. `None` with POP,
+    /// where queues have no owners.
     pub(crate) owner: Option<(usize, usize)>,
     pub(crate) at: Instant,
     pub(crate) is_finished: bool,
@@ -63,7 +69,8 @@ impl Delivery {
     fn possible_causes(&self, earlier: &Self, place: &Place, incidents: &Incidents) -> &'static [Cause] {
         use Cause::{Crash, Database, Network, Operator, OrphanedLock, Outage, SlowHandler};
         if self.owner.is_none() {
-            // A POP consumer keeps a slow handler's message invisible, unless a shutdown cancels that handler.
+            // A POP consumer keeps a slow handler's message invisible, unless a shutdown cancels that
+            // handler.
             let has_shut_down = incidents
                 .at(place, earlier.at)
                 .any(|it| it.cause == Cause::Deployment && it.from >= earlier.at);
@@ -83,5 +90,6 @@ impl Delivery {
 
 /// The default handler timeout of pull and group consumers.
 pub(crate) const PROCESS_TIMEOUT: Duration = Duration::from_secs(15 * 60);
-/// A producer's default timeout. For this long after a message is stored, a fault can still lose the response.
+/// A producer's default timeout. For this long after a message is stored, a fault can still lose the
+/// response.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);

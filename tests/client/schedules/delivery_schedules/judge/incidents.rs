@@ -41,7 +41,8 @@ impl Cause {
     }
 }
 
-/// The scope of an incident: a process, a broker or a queue, or a process's traffic with a broker or queue. `None` matches anything.
+/// The scope of an incident: a process, a broker or a queue, or a process's traffic with a broker or queue.
+/// `None` matches anything.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     process: Option<usize>,
@@ -50,7 +51,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Matches every place. Used for the database, which all handlers share, and for queries about the whole service.
+    /// Matches every place. Used for the database, which all handlers share, and for queries about the whole
+    /// service.
     pub(crate) const ANYWHERE: Self = Self { process: None, broker: None, queue: None };
 
     pub(crate) fn process(process: usize) -> Self {
@@ -120,7 +122,8 @@ impl Incidents {
         self.at(place, since).any(|it| applies(it.cause))
     }
 
-    /// The processing deadline of a healthy message that was `stored` at `place` behind a `backlog`. An incident that begins after the deadline does not extend it.
+    /// The processing deadline of a healthy message that was `stored` at `place` behind a `backlog`. An
+    /// incident that begins after the deadline does not extend it.
     pub(super) fn deadline(&self, place: &Place, stored: Instant, backlog: Duration) -> Instant {
         let delaying = self.0.iter().filter(|it| it.cause.delays_messages() && it.place.overlaps(place));
         delaying.fold(stored + DELAY + backlog, |deadline, incident| match incident.from <= deadline {

@@ -1,4 +1,5 @@
-//! Transactions whose outcome is recorded as a database row, with the transaction checker that the guide recommends.
+//! Transactions whose outcome is recorded as a database row, with the transaction checker that the guide
+//! recommends.
 
 use std::{
     collections::BTreeMap,
@@ -97,7 +98,8 @@ impl Producers {
         *lock(&self.transactional) = new;
     }
 
-    /// Simulates a database write of up to a minute. Then commits, rolls back, or leaves the decision to the broker's checks.
+    /// Simulates a database write of up to a minute. Then commits, rolls back, or leaves the decision to the
+    /// broker's checks.
     pub(super) async fn transact(&self, topic: &str, mut rng: Rng) {
         let Some((number, transaction)) = self.begin(topic).await else { return };
         sleep(between(&mut rng, MS, MAX_WRITE / 2)).await;

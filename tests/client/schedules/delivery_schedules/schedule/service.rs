@@ -1,6 +1,7 @@
 //! Schedules of a service: episodes of work and faults, each followed by an audit and an idle period.
 //!
-//! Durations are log-uniform, from a second to hours. Every client and broker timer is therefore tested with both shorter and longer events.
+//! Durations are log-uniform, from a second to hours. Every client and broker timer is therefore tested with
+//! both shorter and longer events.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ pub(crate) const EVENTS: &str = "events";
 pub(crate) const MAILS: &str = "mails";
 pub(crate) const CLICKS: &str = "clicks";
 pub(crate) const PRICES: &str = "prices";
-/// A topic that another service reads. It is the only topic on its broker, so only transactions keep a client registered there.
+/// A topic that another service reads. It is the only topic on its broker, so only transactions keep a client
+/// registered there.
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const PAYMENTS_BROKER: &str = "c";
 pub(crate) const BROKERS: [&str; 3] = ["a", "b", PAYMENTS_BROKER];
@@ -34,7 +36,8 @@ pub(crate) const QUEUES: [(&str, &[&str]); 5] = [
     (CLICKS, &["a"]),
 ];
 
-/// Each process has a consumer of each group. Only the first process, which is never replaced, has the pull consumer.
+/// Each process has a consumer of each group. Only the first process, which is never replaced, has the pull
+/// consumer.
 pub(super) const GROUPS: [Group; 5] = [
     Group::new(GROUP, &[ORDERS], Kind::Group),
     Group::new("ledger", &[EVENTS], Kind::KeyOrderedGroup),
@@ -83,7 +86,8 @@ pub(crate) enum ServiceStep {
     Churn(usize),
     /// Stops the load, waits until nothing is outstanding, and checks the cost since the last audit.
     Audit,
-    /// Measures the idle first process's tasks, heap and tables, and compares them with the first measurement.
+    /// Measures the idle first process's tasks, heap and tables, and compares them with the first
+    /// measurement.
     Census,
 }
 
@@ -144,7 +148,8 @@ impl Schedule {
         Self { seed, ..Self::scripted_service(&script.steps) }
     }
 
-    /// A service that goes through a reset, an election and a restart of the name server, in any order and with no idle time.
+    /// A service that goes through a reset, an election and a restart of the name server, in any order and
+    /// with no idle time.
     pub(crate) fn of_service_operations(seed: u64) -> Self {
         let mut script = Script::new(seed, MINUTE);
         script.steps.extend(vec![Step::Join; script.processes - 2]);
@@ -167,7 +172,8 @@ impl Schedule {
         Self { seed, ..Self::scripted_service(&script.steps) }
     }
 
-    /// A service with two to four processes that runs for at least `span`. A run of more than a day measures resource use on its first and last days.
+    /// A service with two to four processes that runs for at least `span`. A run of more than a day measures
+    /// resource use on its first and last days.
     pub(crate) fn of_service(seed: u64, span: Duration) -> Self {
         let mut script = Script::new(seed, (span / 10).min(12 * HOUR));
         script.scale(Step::Join, script.processes - 2);
@@ -500,7 +506,8 @@ impl Script {
             _ => self.load(pause, 4 << 20),
         }
         self.sleep_up_to(MINUTE);
-        // Only one fault cuts a process off from the brokers for long. Otherwise no transaction checker might remain reachable.
+        // Only one fault cuts a process off from the brokers for long. Otherwise no transaction checker might
+        // remain reachable.
         self.long_fault(time);
         for _ in 0..self.rng.u8(..3) {
             self.sleep_up_to(time);

@@ -1,4 +1,5 @@
-//! Schedules in which nothing fails, but every response takes seconds or the links are saturated. Neither excuses a duplicate.
+//! Schedules in which nothing fails, but every response takes seconds or the links are saturated. Neither
+//! excuses a duplicate.
 
 use fastrand::Rng;
 
@@ -9,7 +10,8 @@ use crate::support::{
 };
 
 impl Schedule {
-    /// One episode of slow responses and one with a saturated link. In half of the schedules, the group starts while the cluster is slow.
+    /// One episode of slow responses and one with a saturated link. In half of the schedules, the group
+    /// starts while the cluster is slow.
     pub(crate) fn of_slow_cluster(kind: Kind, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed * 8 + kind as u64);
         let round_trip = rng.u32(500..=4_000) * MS;

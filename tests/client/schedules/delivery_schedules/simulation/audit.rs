@@ -1,4 +1,5 @@
-//! The audit after each episode of a service: no deliveries are outstanding, and the cost stayed within its bounds.
+//! The audit after each episode of a service: no deliveries are outstanding, and the cost stayed within its
+//! bounds.
 
 use std::mem::take;
 
@@ -92,7 +93,8 @@ impl Simulation<'_> {
             || brokers.has_leases()
     }
 
-    /// Reports new records to the invariant checker, and consumes payment records on behalf of the external service.
+    /// Reports new records to the invariant checker, and consumes payment records on behalf of the external
+    /// service.
     fn read_log(&mut self) {
         let brokers = self.cluster.brokers();
         let mut judge = self.application.judge();

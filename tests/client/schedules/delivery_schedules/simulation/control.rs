@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl Simulation<'_> {
-    /// Applies `limits` to one process. This is not an incident, so it excuses neither duplicates nor slow hand-overs.
+    /// Applies `limits` to one process. This is not an incident, so it excuses neither duplicates nor slow
+    /// hand-overs.
     pub(super) fn limit(&mut self, limits: Limits) {
         for topic in self.schedule.groups().iter().flat_map(|group| group.topics) {
             self.application.judge().allow_backlog(topic, limits.time);

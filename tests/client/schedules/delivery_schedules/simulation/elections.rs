@@ -19,7 +19,8 @@ impl Simulation<'_> {
         self.queues.iter().for_each(|queue| self.cluster.brokers().copy_offsets(queue.broker()));
     }
 
-    /// Stops a master for `time`. It returns with its offsets, so messages from before the group's start stay forbidden.
+    /// Stops a master for `time`. It returns with its offsets, so messages from before the group's start stay
+    /// forbidden.
     pub(super) fn outage(&mut self, time: Duration) {
         let (cluster, broker) = (self.cluster.clone(), self.any_queue().broker().to_owned());
         if !cluster.brokers().broker(&broker).is_master_down {
@@ -29,7 +30,8 @@ impl Simulation<'_> {
         }
     }
 
-    /// Elects a fully caught-up replica in a service. The invariant checker treats this as an outage, so a consumer that keeps its queue must not redeliver anything.
+    /// Elects a fully caught-up replica in a service. The invariant checker treats this as an outage, so a
+    /// consumer that keeps its queue must not redeliver anything.
     pub(super) fn fail_over(&mut self, broker: &'static str, outage: Duration) {
         self.incident(Cause::Outage, Place::broker(broker), outage);
         self.stop_master(broker);
@@ -45,7 +47,8 @@ impl Simulation<'_> {
 
     /// Elects a replica, after the group has run long enough to copy its commits to that replica.
     ///
-    /// Only the consumer that pulled a lost message can notice that its offset was reused. So if messages are lost, a running group is reduced to one member, which stays until it has had time to notice.
+    /// Only the consumer that pulled a lost message can notice that its offset was reused. So if messages are
+    /// lost, a running group is reduced to one member, which stays until it has had time to notice.
     pub(super) async fn elect(&mut self, Election { lost, copies_offsets, stops_group }: Election) {
         if lost > 0 {
             self.keep_processes(1).await;
@@ -92,7 +95,8 @@ impl Simulation<'_> {
             self.cluster.brokers().reopen(name, 0..usize::MAX);
             records.iter().for_each(|message| judge.permit(*message));
         }
-        // Messages that reuse lost offsets are skipped permanently if the queue grows to the committed offset before a consumer checks it. With POP, the broker itself skips them.
+        // Messages that reuse lost offsets are skipped permanently if the queue grows to the committed offset
+        // before a consumer checks it. With POP, the broker itself skips them.
         let passed = committed.unwrap_or(0).saturating_sub(records.len());
         if self.schedule.kind == Kind::Pop || (is_stopped && count >= passed) {
             new.into_iter().take(passed).for_each(|message| judge.excuse(message));

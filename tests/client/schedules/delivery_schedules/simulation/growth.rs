@@ -1,4 +1,5 @@
-//! Leak detection: checks that a long-lived process does not grow while topics, producers and consumers are created and dropped.
+//! Leak detection: checks that a long-lived process does not grow while topics, producers and consumers are
+//! created and dropped.
 
 use std::{error::Error, time::Duration};
 
@@ -29,14 +30,16 @@ use crate::{
 pub(super) struct Census {
     /// Live tasks, including the model's tasks that serve the process's connections.
     tasks: usize,
-    /// The bytes allocated by this thread, excluding the brokers' messages. This covers all of the client's tables.
+    /// The bytes allocated by this thread, excluding the brokers' messages. This covers all of the client's
+    /// tables.
     heap: i64,
     peers: usize,
     requests_in_flight: usize,
 }
 
 impl Simulation<'_> {
-    /// Creates, uses and removes short-lived topics. No other message may be stored meanwhile, because their records are truncated from the end of the log.
+    /// Creates, uses and removes short-lived topics. No other message may be stored meanwhile, because their
+    /// records are truncated from the end of the log.
     pub(super) async fn churn(&mut self, topics: usize) {
         let records = self.cluster.brokers().log.len();
         for number in 0..topics {
@@ -59,7 +62,8 @@ impl Simulation<'_> {
         self.begin_period();
     }
 
-    /// Sends to the topic `name` with an existing and a new producer, and reads it with a new consumer. The new groups are also called `name`.
+    /// Sends to the topic `name` with an existing and a new producer, and reads it with a new consumer. The
+    /// new groups are also called `name`.
     async fn use_topic(&self, name: &str, number: usize) -> Result<(), Box<dyn Error>> {
         let process = &self.processes[0];
         let client = &process.client;
@@ -86,7 +90,8 @@ impl Simulation<'_> {
     pub(super) async fn come_to_rest(&mut self) {
         self.keep_processes(1).await;
         self.audit().await;
-        // Replace the transactional producer. It remembers its last 8,192 transactions, and this load would take weeks to reach that cap.
+        // Replace the transactional producer. It remembers its last 8,192 transactions, and this load would
+        // take weeks to reach that cap.
         let process = &self.processes[0];
         process
             .producers
@@ -106,7 +111,8 @@ impl Simulation<'_> {
         self.censuses.push(census);
     }
 
-    /// The median counts over five minutes. Minimums would depend on chance, because long polls expire together and are then absent for one round trip.
+    /// The median counts over five minutes. Minimums would depend on chance, because long polls expire
+    /// together and are then absent for one round trip.
     async fn median_counts(&self) -> Census {
         let mut samples = Vec::new();
         for _ in 0..301 {

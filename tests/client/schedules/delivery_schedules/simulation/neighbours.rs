@@ -1,4 +1,5 @@
-//! The steps that test message isolation and neighbour isolation: one message or consumer must not block the others.
+//! The steps that test message isolation and neighbour isolation: one message or consumer must not block the
+//! others.
 
 use std::future::pending;
 
@@ -17,7 +18,8 @@ use crate::{
 
 impl Simulation<'_> {
     pub(super) async fn hang(&mut self) {
-        // Later messages of an ordered queue have to wait, and the messages of a batch share one handler call.
+        // Later messages of an ordered queue have to wait, and the messages of a batch share one handler
+        // call.
         if self.schedule.kind == Kind::OrderedGroup || self.schedule.has_batches {
             return;
         }

@@ -112,7 +112,8 @@ impl Simulation<'_> {
         process.host.path().linger = unnoticed;
     }
 
-    /// Records an incident for each hand-over lock that expires without a registered holder. The queue's owner requests the lock once a second, so a member that joins in between can get it first.
+    /// Records an incident for each hand-over lock that expires without a registered holder. The queue's
+    /// owner requests the lock once a second, so a member that joins in between can get it first.
     pub(super) fn watch_orphaned_locks(&self) {
         let cluster = self.cluster.clone();
         let application = Arc::clone(&self.application);

@@ -20,7 +20,9 @@ use crate::{
 const GRACE: Duration = Duration::from_secs(20);
 
 impl Simulation<'_> {
-    /// Resets one queue, keeping its owner and the membership stable until the grace period ends. Any client would lose a reset that is pushed while the queue has no owner, or to an owner that crashes before committing.
+    /// Resets one queue, keeping its owner and the membership stable until the grace period ends. Any client
+    /// would lose a reset that is pushed while the queue has no owner, or to an owner that crashes before
+    /// committing.
     pub(super) async fn reset(&mut self, Reset { state, is_forward, is_pushed }: Reset) {
         self.settle_ownership().await;
         if self.has_failed() {
@@ -52,7 +54,8 @@ impl Simulation<'_> {
         self.settle().await;
     }
 
-    /// Moves a group of a service back to its first message since the last audit, whatever its processes are doing.
+    /// Moves a group of a service back to its first message since the last audit, whatever its processes are
+    /// doing.
     pub(super) fn rewind(&mut self, topic: &str) {
         let name = self.rng.choice(self.queues_of(topic)).expect("the topic has queues");
         let records = self.with_queue(&name, |queue| queue.records.clone());
@@ -65,7 +68,8 @@ impl Simulation<'_> {
         self.move_group(&name, offset, false);
     }
 
-    /// Tells the invariant checker that a queue's messages from `offset` onwards may be redelivered, starting within `time`.
+    /// Tells the invariant checker that a queue's messages from `offset` onwards may be redelivered, starting
+    /// within `time`.
     pub(super) fn moved_back(&self, name: &MessageQueue, offset: usize, time: Duration) {
         self.cluster.brokers().reopen(name, offset..usize::MAX);
         self.incident(Cause::Operator, Place::queue(name), time);
@@ -102,7 +106,8 @@ impl Simulation<'_> {
         backlog.iter().for_each(|message| self.application.set_fate(*message, Fate::Fails(0)));
     }
 
-    /// Applies a reset at the broker. Resets are never pushed to pull consumers, which are not members, or to POP consumers, which version 4 lacks. For a stopped group, the operator's tool stores the offset.
+    /// Applies a reset at the broker. Resets are never pushed to pull consumers, which are not members, or to
+    /// POP consumers, which version 4 lacks. For a stopped group, the operator's tool stores the offset.
     fn move_group(&self, name: &MessageQueue, offset: usize, is_pushed: bool) {
         self.application.judge().note(format!("{name} is reset to {offset}"));
         let mut brokers = self.cluster.brokers();

@@ -188,7 +188,8 @@ impl Simulation<'_> {
         self.heal_after(time, move || cluster.brokers().broker_mut(broker).is_unlisted = false);
     }
 
-    /// Records that `broker` drops out of the routes. Members notice at different times and meanwhile rebalance over different queue sets, so any queue of the topic may lack an owner.
+    /// Records that `broker` drops out of the routes. Members notice at different times and meanwhile
+    /// rebalance over different queue sets, so any queue of the topic may lack an owner.
     fn leaves_routes(&self, broker: &str, time: Duration) {
         self.incident(Cause::Refusal, Place::broker(broker), time);
         let groups = self.schedule.groups().into_iter().filter(|group| group.kind.divides_queues());

@@ -30,7 +30,8 @@ impl Simulation<'_> {
         }
     }
 
-    /// Waits until nothing is outstanding, checks the wasted work since the last call, and makes the cluster fast again.
+    /// Waits until nothing is outstanding, checks the wasted work since the last call, and makes the cluster
+    /// fast again.
     pub(super) async fn judge_waste(&mut self) {
         self.settle().await;
         self.set_round_trip(Duration::ZERO);
@@ -50,13 +51,15 @@ impl Simulation<'_> {
             .iter()
             .filter(|record| record.retries > 0 && !record.is_returned)
             .chain(&brokers.dead_letters);
-        // A pending POP long poll cannot be cancelled. Messages that it receives while its process exits are redelivered as copies.
+        // A pending POP long poll cannot be cancelled. Messages that it receives while its process exits are
+        // redelivered as copies.
         let has_left = |custody: &Custody| self.processes.iter().all(|it| it.number != custody.host);
         let is_stranded = |message: &usize| {
             self.schedule.kind == Kind::Pop && brokers.custodies.of(*message).iter().any(has_left)
         };
         judge.check_copies(copies.map(|copy| copy.message).filter(|message| !is_stranded(message)));
-        // A process needs one connection to the name server and two to each broker. Only idle connections may be replaced.
+        // A process needs one connection to the name server and two to each broker. Only idle connections may
+        // be replaced.
         let limit = self.cluster.hosts() * (1 + 2 * self.schedule.brokers.len());
         let connections = self.cluster.connections() - judge.history.count("reason=idle");
         if connections > limit {

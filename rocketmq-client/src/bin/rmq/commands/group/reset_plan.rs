@@ -1,6 +1,7 @@
 //! What a reset does to each queue.
 //!
-//! A committed offset is that of the first unfinished message. Running members may have finished many later ones, and process those again.
+//! A committed offset is that of the first unfinished message. Running members may have finished many later
+//! ones, and process those again.
 
 use rocketmq_client::{GroupDescription, QueueReset};
 use serde_json::{Value, json};
@@ -44,7 +45,8 @@ pub(super) fn text<'a>(
     table(&["BROKER", "QUEUE", "FROM", "TO", "EFFECT"], queues.map(row)) + &note
 }
 
-/// How many messages after both offsets the running members may have processed. `None` if the queue is not described.
+/// How many messages after both offsets the running members may have processed. `None` if the queue is not
+/// described.
 fn may_repeat(reset: &QueueReset, group: &GroupDescription) -> Option<i64> {
     let queue = group.queues().find(|it| it.queue == reset.queue)?;
     let mut brokers = group.brokers.iter().flat_map(|broker| &broker.result);

@@ -52,7 +52,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Submits the messages at the front of `ahead`. Anything else is handled when the messages before it are reported.
+    /// Submits the messages at the front of `ahead`. Anything else is handled when the messages before it are
+    /// reported.
     async fn submit_all(&self, ahead: &mut ReadAhead) -> io::Result<Vec<Submission>> {
         let mut batch = Vec::new();
         while let Some(line) = ahead.pop_front() {
@@ -74,7 +75,8 @@ impl Worker {
         Ok(batch)
     }
 
-    /// Reads lines until they fill a batch, and never returns. Cancel safe, since the input has no rate limit.
+    /// Reads lines until they fill a batch, and never returns. Cancel safe, since the input has no rate
+    /// limit.
     async fn read_ahead(&self, ahead: &mut ReadAhead) -> ! {
         let size = |line: &io::Result<_>| match line {
             Ok((_, InputLine::Whole(body))) => body.len(),
@@ -92,7 +94,8 @@ impl Worker {
         std::future::pending().await
     }
 
-    /// Waits for the messages and reports them. Returns those that were not sent because an earlier one has failed.
+    /// Waits for the messages and reports them. Returns those that were not sent because an earlier one has
+    /// failed.
     async fn report_all(&self, batch: Vec<Submission>) -> Vec<(u64, Message)> {
         let mut unsent = Vec::new();
         for (seq, message, submitted) in batch {

@@ -1,4 +1,5 @@
-//! Each test chooses the pulls in flight and their responses. The pipeline adds only the pulls that fill gaps.
+//! Each test chooses the pulls in flight and their responses. The pipeline adds only the pulls that fill
+//! gaps.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -33,7 +34,8 @@ const QUEUE_END: i64 = 1_000;
 /// A broker with one queue.
 #[derive(Clone, Debug, Default)]
 struct Broker {
-    /// The offset range of each response, in sending order. A pull gets the response that starts at its offset.
+    /// The offset range of each response, in sending order. A pull gets the response that starts at its
+    /// offset.
     responses: Vec<Range<i64>>,
     /// The offset of a record that cannot be read.
     unreadable: Option<i64>,
@@ -121,7 +123,8 @@ fn queue_at(broker: &Broker) -> Queue {
         .assign(MessageQueue::new("orders", "a", 0), 0)
 }
 
-/// Runs a pipeline with pulls at `offsets` to completion, and buffers its responses. Returns each response's start and end offset.
+/// Runs a pipeline with pulls at `offsets` to completion, and buffers its responses. Returns each response's
+/// start and end offset.
 async fn returned(broker: &Broker, offsets: &[i64]) -> Vec<(i64, i64)> {
     let queue = queue_at(broker);
     let epoch = queue.read(|state| state.cursor.epoch()).expect("an assigned queue");

@@ -77,7 +77,8 @@ impl<'a> Model<'a> {
         charged.iter().find(|(_, limit, taken)| is_exceeded(limit, taken)).map(|(level, ..)| *level)
     }
 
-    /// What is in use and what is reserved, of the leaves that `counts` selects. `None` stands for retained bytes.
+    /// What is in use and what is reserved, of the leaves that `counts` selects. `None` stands for retained
+    /// bytes.
     pub(super) fn taken(&self, counts: impl Fn(Option<Leaf>) -> bool) -> Used {
         let used = self.used(&counts);
         let is_reserved = |queued: &&Queued<'_>| queued.is_reserved(self.now) && counts(Some(queued.leaf));

@@ -114,7 +114,8 @@ impl ReportBuffer {
         stats.ended() > stats.failed
     }
 
-    /// Takes what is buffered, with the number of sends that have ended. [`written`](Self::written) must follow.
+    /// Takes what is buffered, with the number of sends that have ended. [`written`](Self::written) must
+    /// follow.
     pub(crate) fn take(&self) -> (BufferedOutput, u64) {
         let mut contents = self.lock();
         (mem::take(&mut contents.buffered), contents.stats.ended())
@@ -137,7 +138,8 @@ impl ReportBuffer {
     }
 
     fn lock(&self) -> MutexGuard<'_, ReportContents> {
-        // A poisoned lock still guards whole contents: nothing panics between two changes that belong together.
+        // A poisoned lock still guards whole contents: nothing panics between two changes that belong
+        // together.
         self.contents.lock()
     }
 }

@@ -134,8 +134,8 @@ impl SendEvent {
         Self::with(seq, outcome, error.attempts(), error.budget()).timed(error.stage_clock())
     }
 
-    /// The failure of a line of `bytes` bytes, which is longer than a body can be. The producer would fail it with the
-    /// same code, but such a line is not kept.
+    /// The failure of a line of `bytes` bytes, which is longer than a body can be. The producer would fail it
+    /// with the same code, but such a line is not kept.
     pub(crate) fn too_long(seq: u64, bytes: u64, budget: Duration) -> Self {
         let failed = FailedSend {
             msg_id: None,

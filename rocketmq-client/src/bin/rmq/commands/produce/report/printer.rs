@@ -55,8 +55,8 @@ impl Printer {
         self.progress.suspend(|| stderr::print(text));
     }
 
-    /// Writes the rest of the report and the summary. Returns the number of failed sends, or the error of standard
-    /// output; the summary goes to standard error then.
+    /// Writes the rest of the report and the summary. Returns the number of failed sends, or the error of
+    /// standard output; the summary goes to standard error then.
     pub(crate) fn finish(mut self, report: &ReportBuffer, end: RunEnd) -> io::Result<u64> {
         self.write(report);
         self.progress.finish_and_clear();
@@ -68,8 +68,8 @@ impl Printer {
         match self.error {
             None => Ok(summary.failures()),
             Some(error) => {
-                // A reader that has closed the pipe needs no summary. After any other error, such as a full disk, the
-                // user must still learn what was sent.
+                // A reader that has closed the pipe needs no summary. After any other error, such as a full
+                // disk, the user must still learn what was sent.
                 if error.kind() != io::ErrorKind::BrokenPipe {
                     stderr::print(&summary.to_string());
                 }
@@ -78,7 +78,8 @@ impl Printer {
         }
     }
 
-    /// Writes to standard output. After the first error nothing more is written, since a gap would not be noticed.
+    /// Writes to standard output. After the first error nothing more is written, since a gap would not be
+    /// noticed.
     fn put(&mut self, bytes: &[u8]) {
         if self.error.is_none() && !bytes.is_empty() {
             self.error = self.out.write_all(bytes).and_then(|()| self.out.flush()).err();
