@@ -189,10 +189,10 @@ impl BrokerAssignment {
         self.owned.retain(|queue, owned| {
             let Some(removed) = owned.remove_if_over(now) else { return true };
             uncommitted += usize::from(removed.lacks_commit);
-            if member.needs_locks() && removed.has_running_message {
-                // Let the lock expire, so that the next owner does not start while this ordered message is
-                // still being processed.
-            } else {
+            // Let the lock expire, so that the next owner does not start while this ordered message is
+            // still being processed.
+            let keeps_lock = member.needs_locks() && removed.has_running_message;
+            if !keeps_lock {
                 self.locks.abandon(queue.clone());
             }
             if owned.is_wanted && !member.fetcher.closing.is_cancelled() {
