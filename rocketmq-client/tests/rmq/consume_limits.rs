@@ -34,7 +34,7 @@ async fn an_unreadable_message_has_a_line_on_standard_error() {
     {
         let ended = rmq(&format!("{} --max-body-bytes 10000 --count 1", line(&broker, mode))).await;
         assert_eq!((ended.code, ended.out.len()), (Some(code), 10_001), "{}", ended.err);
-        for text in ["at offset 0 of queue 0", "more than 10000 bytes", "--max-body-bytes", consequence] {
+        for text in ["at offset 0 of queue 0", "exceeds 10000 bytes", "--max-body-bytes", consequence] {
             assert!(ended.err.contains(text), "{}", ended.err);
         }
     }

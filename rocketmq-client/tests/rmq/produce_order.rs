@@ -57,5 +57,5 @@ async fn the_queue_selector_applies_to_the_sharding_key() {
     assert_eq!(rmq(&format!("{produce} 12")).await.code, Some(0));
     assert_eq!(broker.stored("t")[0].queue.id(), 5);
     let ended = rmq(&format!("{produce} twelve")).await;
-    assert!(ended.code == Some(1) && ended.err.contains("not a whole number"), "{ended:?}");
+    assert!(ended.code == Some(1) && ended.err.contains("not a 64-bit integer"), "{ended:?}");
 }
