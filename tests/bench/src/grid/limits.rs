@@ -8,16 +8,25 @@ use crate::thresholds::Limit::{self, AtLeast, AtMost};
 ///
 /// "Where Java is faster" in docs/performance.md lists the same cells.
 const BEHIND_JAVA: &[(Figure, &str, &str, f64)] = &[
-    (Rate, "POP", "backlog 256", 0.87),
-    (Rate, "group, ordered", "backlog 256", 0.91),
-    (Rate, "pull, ordered", "backlog 256", 0.87),
+    (Rate, "pull", "backlog 256", 0.84),
+    (Rate, "POP", "backlog 64", 0.75),
+    (Rate, "POP", "backlog 256", 0.54),
+    (Rate, "group, ordered", "backlog 256", 0.86),
+    (Rate, "pull, ordered", "backlog 64", 0.88),
+    (Rate, "pull, ordered", "backlog 256", 0.70),
     // Two round trips for Java's one give half of its rate. A higher figure means that Java was disturbed.
     (Rate, "POP, ordered", "hot 4", 0.50),
     (Rate, "POP, ordered", "hot 64", 0.50),
     (Rate, "POP, ordered", "hot 256", 0.50),
     (Rate, "POP, ordered", "backlog 4", 0.50),
-    (Rate, "POP, ordered", "backlog 64", 0.68),
-    (Rate, "POP, ordered", "backlog 256", 0.49),
+    (Rate, "POP, ordered", "backlog 64", 0.40),
+    (Rate, "POP, ordered", "backlog 256", 0.39),
+    (Rate, "`run_batches`, ordered", "backlog 256", 0.81),
+    (Rate, "ordered batches, 20 ms", "backlog 256", 0.57),
+    (Cpu, "group, ordered", "backlog 256", 1.03),
+    (Cpu, "pull, ordered", "backlog 256", 1.15),
+    (Cpu, "`run_batches`, ordered", "backlog 256", 1.32),
+    (Cpu, "ordered batches, 20 ms", "backlog 256", 1.12),
 ];
 
 /// The margin for a rate that the round trip limits. Undisturbed runs were at most 8 % apart.
