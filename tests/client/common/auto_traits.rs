@@ -1,13 +1,24 @@
-//! Futures that were `Sync` in a release must stay `Sync`. cargo-semver-checks does not see the auto traits
+//! Types and futures keep the auto traits that they had in a release. cargo-semver-checks does not see those
 //! of an `async fn`.
 
-use std::{future::ready, num::NonZeroUsize, time::Duration};
+use std::{
+    future::ready,
+    num::NonZeroUsize,
+    panic::{RefUnwindSafe, UnwindSafe},
+    time::Duration,
+};
 
-use rocketmq_client::{GroupConsumer, MessageQueue, Offsets, PopConsumer, Producer, PullConsumer};
+use rocketmq_client::{
+    GroupAtBroker, GroupConsumer, MessageQueue, Offsets, PopConsumer, Producer, PullConsumer,
+};
 
 use crate::support::network::message;
 
 fn assert_sync(_: impl Future + Send + Sync) {}
+
+fn assert_unwind_safe(_: impl UnwindSafe + RefUnwindSafe) {}
+
+const _: fn(GroupAtBroker) = assert_unwind_safe;
 
 const _: fn(&Producer) = |producer| {
     assert_sync(producer.start());
