@@ -1,4 +1,4 @@
-//! The side of a SOCKS5 proxy in one connection (RFC 1928 and 1929).
+//! The proxy's side of a SOCKS5 connection (RFC 1928 and 1929).
 
 use std::{
     io,
