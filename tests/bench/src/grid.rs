@@ -107,14 +107,18 @@ impl Grid {
         self.progress(variant.title());
         let namesrv = self.servers.namesrv();
         match variant {
-            Variant::Batches | Variant::SlowBatches | Variant::Compressed | Variant::Failures => {
+            Variant::Batches | Variant::Compressed | Variant::Failures => {
                 self.measure_pairs(variant, namesrv)
             }
-            Variant::OrderedBatches => {
-                // Java has compiled its orderly listener only for single messages so far.
-                self.process(variant.row().of_java())?.drain(variant.handler(), namesrv, Topic::WARM_UP)?;
+            Variant::OrderedBatches | Variant::SlowBatches => {
+                // Java may have compiled its orderly listener only for single messages so far.
+                let handler = Variant::OrderedBatches.handler();
+                self.process(variant.row().of_java())?.drain(handler, namesrv, Topic::WARM_UP)?;
                 self.measure_pairs(variant, namesrv)?;
-                self.compare_with_single_messages(variant)
+                if variant == Variant::OrderedBatches {
+                    self.compare_with_single_messages(variant)?;
+                }
+                Ok(())
             }
             Variant::SlowBroker => {
                 self.servers.set_slow_broker(true);
