@@ -137,7 +137,12 @@ impl Figures {
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
         let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
         let batches = thresholds::table(&[self.batches_to_singles()]);
-        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{batches}\n{compiler}\n{method}")
+        let [rate, cpu] = [Figure::Rate, Figure::Cpu].map(Figure::general_limit);
+        let limits =
+            format!("Unless a cell shows its own threshold, the rate must be {rate} and the CPU time {cpu}.");
+        format!(
+            "{INTRODUCTION}\n\n{tables}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{method}"
+        )
     }
 
     /// Shows how warm Java was in each cell with a rate.
