@@ -129,3 +129,87 @@ const PEAK_SAMPLES: u64 = 64;
 /// The time reserved before a deadline for timer and scheduling delays. `MIN_REMAINING` in
 /// `producer/policy/plan.rs` is derived from it.
 pub(crate) const MIN_MARGIN: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, future::pending};
+
+    use tokio::time::sleep_until;
+
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+    const BUDGET: Duration = Duration::from_millis(3_200);
+
+    /// A producer with one attempt in flight, whose last response took this long.
+    fn busy(response_time: Duration) -> LoadShedding {
+        let shedding = LoadShedding::default();
+        shedding.record_answer(response_time, response_time);
+        shedding.attempt_began();
+        shedding
+    }
+
+    #[test]
+    fn patience_leaves_time_for_the_response() {
+        for (case, response_time, remaining, expected) in [
+            ("instant responses", 0, 3_200, 3_150),
+            ("time spent before joining counts", 0, 2_200, 2_150),
+            ("the margin grows with the response time", 800, 3_200, 2_150),
+            ("the margin takes at most half of the spare time", 2_400, 3_200, 400),
+            ("no send has enough time", 5_000, 3_200, 200),
+            ("an old send gives way before a new one", 2_400, 2_000, 200),
+            ("an old send gives way before its deadline", 800, 1_000, 500),
+        ] {
+            assert_eq!(busy(response_time * MS).patience(BUDGET, remaining * MS), expected * MS, "{case}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_send_gives_way_soon_after_responses_slow_down() {
+        let shedding = busy(MS);
+        let began = Instant::now();
+        let slow_down = async {
+            sleep(500 * MS).await;
+            shedding.record_answer(BUDGET, BUDGET);
+        };
+        let waiting = shedding.keep_place(RequestDeadline::after(BUDGET), pending::<()>());
+        assert_eq!(tokio::join!(waiting, slow_down).0, None);
+        assert_eq!(began.elapsed(), 600 * MS);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_send_rejoins_only_if_a_response_would_arrive_in_time() {
+        let spare = BUDGET - MIN_MARGIN;
+        for (response_time, rejoins, waited) in
+            [(spare - MS, true, Duration::ZERO), (spare, false, spare), (BUDGET, false, spare)]
+        {
+            let began = Instant::now();
+            assert_eq!(busy(response_time).stand_aside(RequestDeadline::after(BUDGET)).await, rejoins);
+            assert_eq!(began.elapsed(), waited);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_send_rejoins_soon_after_the_last_attempt_has_ended() {
+        let shedding = busy(BUDGET);
+        let began = Instant::now();
+        let joins = RefCell::new(Vec::new());
+        let waiting = shedding.wait_in_queue(RequestDeadline::after(BUDGET), || {
+            joins.borrow_mut().push(began.elapsed());
+            sleep_until(began + 450 * MS)
+        });
+        let end_attempt = async {
+            sleep(450 * MS).await;
+            shedding.attempt_ended();
+        };
+        assert_eq!(tokio::join!(waiting, end_attempt).0, Some(()));
+        assert_eq!(joins.into_inner(), [Duration::ZERO, 500 * MS]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_send_that_cannot_rejoin_fails_at_its_deadline() {
+        let began = Instant::now();
+        assert_eq!(busy(BUDGET).wait_in_queue(RequestDeadline::after(BUDGET), pending::<()>).await, None);
+        assert_eq!(began.elapsed(), BUDGET);
+    }
+}

@@ -91,6 +91,7 @@ mod tests {
         let started = |quiet| Progress::Started { alone: ms(2_000), quiet: ms(quiet) };
         for (case, progress, waited, has_faster_broker, expected) in [
             ("just queued", queued(1), 1_600, true, Wait(ms(100))),
+            ("queued for one interval", queued(100), 1_600, true, Withdraw),
             ("too early to move", queued(800), 800, true, Wait(ms(50))),
             ("one full link", queued(1_500), 1_600, true, Withdraw),
             ("all links are full", queued(1_500), 1_600, false, Wait(ms(100))),

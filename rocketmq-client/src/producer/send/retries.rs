@@ -229,3 +229,17 @@ impl Retries {
 
 /// The longest time for which the last request waits for a new route.
 const MAX_ROUTE_WAIT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_resumes_only_while_attempts_are_left() {
+        let mut retries = Retries::new(Some(2));
+        retries.begin_attempt();
+        assert!(retries.resume());
+        retries.begin_attempt();
+        assert!(!retries.resume());
+    }
+}
