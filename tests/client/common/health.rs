@@ -255,3 +255,16 @@ async fn a_message_that_must_not_be_repeated_is_not_lost_with_a_connection_that_
     assert_eq!((receipt.attempts().len(), receipt.elapsed()), (1, 1_000 * MS));
     assert_eq!((old.count(SEND), new.count(SEND)), (1, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_confirmation_ends_the_first_cool_down_of_a_busy_broker() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.brokers([answer(2, "busy"), STORED]);
+    let producer = network.producer().attempts(1).build().unwrap();
+    let asked_last = || format!("{producer:?}").contains("a:1");
+    producer.send(message()).await.unwrap_err();
+    assert!(asked_last());
+    producer.send(message()).await.unwrap();
+    assert!(!asked_last());
+}

@@ -33,12 +33,12 @@ struct Received {
 
 /// Receives `messages` from a broker that replies to requests with acks as `reply` says.
 async fn received(messages: i64, reply: impl Fn(i32, usize) -> Reply + Send + Sync + 'static) -> Received {
-    received_with(messages, (TransportConfig::default(), 3 * SECOND), reply).await
+    received_with(messages, (TransportConfig::default(), Some(3 * SECOND)), reply).await
 }
 
 async fn received_with(
     messages: i64,
-    (config, ack_timeout): (TransportConfig, Duration),
+    (config, ack_timeout): (TransportConfig, Option<Duration>),
     reply: impl Fn(i32, usize) -> Reply + Send + Sync + 'static,
 ) -> Received {
     let network = Network::default();
@@ -51,8 +51,11 @@ async fn received_with(
     });
     let client = Client::builder().namesrv("ns:1").connector(Arc::new(network.clone())).transport(config);
     let client = client.build().expect("valid settings");
-    let consumer = client.pop_consumer("billing", "orders").poll_time(30 * SECOND).max_buffered(1);
-    let consumer = consumer.ack_timeout(ack_timeout).build().expect("valid settings");
+    let mut consumer = client.pop_consumer("billing", "orders").poll_time(30 * SECOND).max_buffered(1);
+    if let Some(timeout) = ack_timeout {
+        consumer = consumer.ack_timeout(timeout);
+    }
+    let consumer = consumer.build().expect("valid settings");
     let mut deliveries = Vec::new();
     for _ in 0..messages {
         let delivery = timeout(SECOND, consumer.receive()).await.expect("a message in time");
@@ -167,6 +170,29 @@ async fn an_ack_that_fails_at_the_broker_fails_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unanswered_ack_is_unknown_although_its_batch_was_refused() {
+    let received = received(2, |code, _| match code {
+        BATCH_ACK => answer(3, "request type 200151 not supported"),
+        _ => Reply::Silence,
+    })
+    .await;
+    for ack in [received.ack(0), received.ack(1)] {
+        assert_eq!(ack.await.unwrap().0.unwrap_err().certainty(), Certainty::Unknown);
+    }
+    assert_eq!(received.requests(), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn by_default_an_ack_waits_for_as_long_as_earlier_responses_arrive() {
+    let reply = |_, number| Reply::Answer(if number == 0 { 4 * SECOND } else { 7 * SECOND }, 0, "");
+    let received = received_with(2, (TransportConfig::default(), None), reply).await;
+    let first = received.ack(0);
+    sleep(100 * MS).await;
+    assert_acked([first, received.ack(1)]).await;
+    assert_eq!(received.requests(), (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ack_that_is_dropped_before_its_request_is_not_sent() {
     let received = received(4, |_, _| Reply::Answer(5 * MS, 0, "")).await;
     let acks: Vec<_> = (0..1).map(|offset| received.ack(offset)).collect();
@@ -184,7 +210,8 @@ async fn an_ack_that_is_dropped_before_its_request_is_not_sent() {
 #[tokio::test(start_paused = true)]
 async fn an_ack_without_a_response_ends_at_its_own_deadline() {
     for timeout in [15 * MS, 3 * SECOND] {
-        let received = received_with(3, (TransportConfig::default(), timeout), |_, _| Reply::Silence).await;
+        let received =
+            received_with(3, (TransportConfig::default(), Some(timeout)), |_, _| Reply::Silence).await;
         let mut acks = Vec::new();
         for offset in 0..3 {
             acks.push(received.ack(offset));
@@ -204,7 +231,7 @@ async fn acks_in_flight_when_a_connection_ends_are_unknown_only_if_they_were_wri
     let mut config = TransportConfig::default();
     // The second request waits for the first one.
     config.data_limit = Limit { requests: 1, bytes: 1 << 20 };
-    let received = received_with(8, (config, 3 * SECOND), |_, _| Reply::Silence).await;
+    let received = received_with(8, (config, Some(3 * SECOND)), |_, _| Reply::Silence).await;
     let written: Vec<_> = (0..4).map(|offset| received.ack(offset)).collect();
     sleep(50 * MS).await;
     let waiting: Vec<_> = (4..8).map(|offset| received.ack(offset)).collect();

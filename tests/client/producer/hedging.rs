@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::{Delay, Message, Producer, SendOptions};
+use rocketmq_transport::Stage;
 
 use super::slow_cluster::requests;
 use crate::support::{
     link::Link,
-    network::{MS, Network, Reply, STORED, Scripted, TWO_BROKERS, message},
+    network::{MS, Network, Reply, STORED, Scripted, TWO_BROKERS, answer, message},
     values::{HOUR, SECOND},
 };
 
@@ -51,4 +52,31 @@ async fn a_message_is_not_hedged_while_the_socket_accepts_its_bytes() {
         let receipt = producer.send(Message::new("orders", vec![7; 2_000_000])).await.unwrap();
         assert_eq!(receipt.attempts().len(), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_is_hedged_once_the_socket_stops_accepting_its_bytes() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.stalled("a:1");
+    network.always("b:1", STORED);
+    let producer = network.producer().build().unwrap();
+    let mut first_attempts = Vec::new();
+    // One of the two sends begins at the stalled broker.
+    for _ in 0..2 {
+        let receipt = producer.send(Message::new("orders", vec![7; 200_000])).await.unwrap();
+        first_attempts.push((receipt.attempts()[0].stage(), receipt.elapsed()));
+    }
+    let is_hedged = |&(stage, elapsed): &(_, Duration)| stage == Stage::Writing && elapsed < 2_010 * MS;
+    assert!(first_attempts.iter().any(is_hedged), "{first_attempts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_attempt_is_awaited_when_no_time_is_left_to_retry_a_refused_hedge() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    let brokers = network.brokers([Reply::Stored(2_990 * MS, 0), answer(2, "busy")]);
+    let receipt = network.producer().build().unwrap().send(message()).await.unwrap();
+    assert_eq!((receipt.elapsed(), receipt.may_have_duplicate()), (2_990 * MS, false));
+    assert!((3..=7).contains(&requests(&brokers)), "{:?}", receipt.attempts());
 }

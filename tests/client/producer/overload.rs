@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use rocketmq_client::{Message, SendError, SendReceipt};
-use rocketmq_transport::{Certainty, Limit};
+use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
+use rocketmq_transport::{Certainty, Limit, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::{
     link::Link,
-    network::{MS, Network, ONE_BROKER, Reply, STORED, TWO_BROKERS, answer, message},
+    network::{MS, Network, ONE_BROKER, ROUTE, Reply, SEND, STORED, TWO_BROKERS, answer, message},
     sweep,
     values::SECOND,
 };
@@ -109,4 +109,45 @@ async fn sends_that_have_given_way_during_a_pause_are_confirmed_after_it() {
         broker(|_, number| Reply::Stored(if number < 2 { 2_400 * MS } else { 2 * MS }, 0));
     let producer = network.producer().max_in_flight(Limit { requests: 2, bytes: 1 << 20 }).build().unwrap();
     assert_eq!(failures(&open_loop(&producer, message(), 200, MS).await).len(), 0);
+}
+
+/// Sends a message right behind one of 1 MB, which has a much later deadline.
+async fn send_behind_a_large_message(producer: &Producer) -> Result<SendReceipt, SendError> {
+    let mut options = SendOptions::default();
+    options.deadline = Some(RequestDeadline::after(10 * SECOND));
+    let large = producer.send_with(Message::new("orders", vec![7; 1_000_000]), options);
+    let small = async {
+        sleep(10 * MS).await;
+        producer.send(message()).await
+    };
+    tokio::join!(large, small).1
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_has_given_way_is_written_only_if_its_response_can_arrive_in_time() {
+    // The send gives way after 0.3 s. The link is free after 0.4 s or after 1 s.
+    for (bandwidth, failure, written) in [(2_500_000, None, 3), (1_000_000, Some(Certainty::NotSent), 2)] {
+        let network = Network::default();
+        let names = network.name_server(ONE_BROKER);
+        let broker = network.always("a:1", Reply::Stored(2_400 * MS, 0));
+        let link = Link::new(network.clone(), Duration::ZERO).with_socket_buffer(16 << 10);
+        link.set_upstream(bandwidth);
+        let producer = network.producer().connector(Arc::new(link)).build().unwrap();
+        // This send measures the response time.
+        producer.send(message()).await.unwrap();
+        let result = send_behind_a_large_message(&producer).await;
+        assert_eq!(result.as_ref().err().map(SendError::certainty), failure, "{result:?}");
+        assert_eq!(broker.count(SEND), written);
+        assert_eq!(names.count(ROUTE), 1, "giving way casts no doubt on the route");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_keeps_its_place_behind_a_stalled_write() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.stalled("a:1");
+    let error = send_behind_a_large_message(&network.producer().build().unwrap()).await.unwrap_err();
+    assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
+    assert_eq!((error.attempts().len(), error.attempts()[0].elapsed()), (1, 3 * SECOND), "{error}");
 }

@@ -185,6 +185,22 @@ async fn a_reply_to_a_client_that_has_gone_is_refused_and_its_broker_stays_healt
     assert!(format!("{producer:?}").contains("asked_last: []"), "{producer:?}");
 }
 
+#[tokio::test]
+async fn a_reply_with_an_unknown_outcome_leaves_its_broker_healthy() {
+    let broker = broker().await;
+    broker.set_faults(FaultSite::EveryBroker, ["code=325,answer=1:failed".parse().unwrap()]).unwrap();
+    let client = client(&broker);
+    let producer = producer(&client, "shop");
+    let consumer = consumer(&client);
+    let request = tokio::select! {
+        result = producer.request(ask("apple"), within(BUDGET)) => panic!("nobody has replied: {result:?}"),
+        request = consumer.receive() => request.unwrap(),
+    };
+    let error = producer.reply(&request, "12 cents").await.unwrap_err();
+    assert_eq!(error.certainty(), Certainty::Unknown, "{error}");
+    assert!(format!("{producer:?}").contains("asked_last: []"), "{producer:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_registers_its_client_before_it_is_sent_and_after_a_lost_connection() {
     let network = Network::default();

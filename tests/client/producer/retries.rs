@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_client::{Attempt, Duplicates, SendError, SendErrorKind, SendOptions};
+use rocketmq_client::{Attempt, Duplicates, Message, SendError, SendErrorKind, SendOptions};
 use rocketmq_transport::{Certainty, HeaderEncoding, Stage, TransportErrorKind};
 use tokio::time::{Instant, sleep};
 
+use super::slow_cluster::open_loop;
 use crate::support::network::{
     MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, THREE_BROKERS, TWO_BROKERS, answer, message,
 };
@@ -347,4 +348,30 @@ async fn a_response_before_an_attempt_does_not_count_as_heard_since_it_was_writt
         panic!("{error}")
     };
     assert_eq!((last.last_heard(), last.received_since_written()), (Some(800 * MS), Some(false)), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_is_going_away_gets_one_free_resend_on_a_new_connection() {
+    let going_away = answer(1500, "please go away");
+    for (second, is_stored) in [(STORED, true), (going_away, false)] {
+        let network = Network::default();
+        network.name_server(ONE_BROKER);
+        let [broker, _] = network.brokers([going_away, second]);
+        let producer = network.producer().attempts(1).build().unwrap();
+        assert_eq!(producer.send(message()).await.is_ok(), is_stored);
+        assert_eq!((broker.count(SEND), broker.connections().0), (2, 2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_is_withdrawn_behind_a_stalled_write_does_not_count() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.stalled("a:1");
+    // The third request is that of the withdrawn send.
+    network.peer("b:1", |_, number| if number == 2 { answer(2, "busy") } else { STORED });
+    let producer = network.producer().attempts(2).duplicates(Duplicates::Forbid).build().unwrap();
+    let results = open_loop(&producer, Message::new("orders", vec![7; 200_000]), 4, MS).await;
+    let withdrawn = results.iter().flatten().find(|it| it.attempts()[0].stage() == Stage::BeforeWrite);
+    assert_eq!(withdrawn.map(|it| it.attempts().len()), Some(3), "{results:?}");
 }

@@ -92,6 +92,19 @@ async fn brokers_that_freeze_together_get_no_second_copies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sends_are_hedged_if_only_one_of_two_frozen_brokers_recovers() {
+    let (producer, brokers) = cluster([STORED]);
+    let freeze = async {
+        sleep(1_000 * MS).await;
+        brokers.iter().for_each(Scripted::freeze);
+        sleep(2_100 * MS).await;
+        brokers[0].thaw();
+    };
+    let (results, ()) = tokio::join!(open_loop(&producer, message(), 150, 33 * MS), freeze);
+    assert_eq!(failures(&results).len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_confirmation_wins_and_every_attempt_is_listed() {
     let stored = |ms| Reply::Stored(ms * MS, 0);
     let rejected = |ms| Reply::Answer(ms * MS, 13, "illegal");
@@ -332,6 +345,26 @@ async fn each_message_of_a_batch_is_heard_until_its_own_deadline() {
         let producer = network.producer().auto_batch(limits).build().unwrap();
         assert_eq!(places(&open_loop(&producer, message(), 3, 100 * MS).await), expected);
         assert_eq!(broker.count(SEND), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newer_message_of_an_expired_batch_is_resent_only_if_attempts_are_left() {
+    for attempts in [1, 2] {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        let [broker, _] = network.brokers([Reply::Silence, STORED]);
+        let mut limits = AutoBatch::default();
+        limits.max_delay = 250 * MS;
+        let producer = network.producer().auto_batch(limits).attempts(attempts).build().unwrap();
+        let cut_between_the_deadlines = async {
+            sleep(3_010 * MS).await;
+            broker.cut();
+        };
+        let (results, ()) =
+            tokio::join!(open_loop(&producer, message(), 2, 200 * MS), cut_between_the_deadlines);
+        assert_eq!([results[0].is_ok(), results[1].is_ok()], [false, attempts == 2]);
+        assert_eq!(broker.count(SEND), attempts as usize);
     }
 }
 

@@ -70,6 +70,8 @@ enum Line {
     Blackhole,
     /// Connections are accepted, and closed as soon as they send data.
     Unserved,
+    /// Connections are accepted, and never read.
+    Stalled,
     Scripted(Scripted),
 }
 
@@ -182,6 +184,11 @@ impl Network {
         lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Unserved);
     }
 
+    /// Adds an address that accepts connections and never reads, so that writes block after 64 KiB.
+    pub(crate) fn stalled(&self, address: &str) {
+        lock(&self.0).insert(address.parse().expect("the address of a peer"), Line::Stalled);
+    }
+
     /// Removes the peer at `address`. Its connections remain.
     pub(crate) fn remove(&self, address: &str) {
         lock(&self.0).remove(&address.parse().expect("the address of a peer"));
@@ -219,6 +226,14 @@ impl Connector for Network {
                 Some(Line::Unserved) => {
                     let (near, mut far) = tokio::io::duplex(64 << 10);
                     tokio::spawn(async move { far.read_u8().await });
+                    return Ok(Stream::new(near, WriteReport::Exact));
+                }
+                Some(Line::Stalled) => {
+                    let (near, far) = tokio::io::duplex(64 << 10);
+                    tokio::spawn(async move {
+                        let _open = far;
+                        pending::<()>().await;
+                    });
                     return Ok(Stream::new(near, WriteReport::Exact));
                 }
                 Some(Line::Scripted(scripted)) => scripted,
