@@ -221,6 +221,30 @@ async fn after_a_refused_renewal_nothing_is_delivered_committed_or_sent_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_an_outage_a_later_offset_is_overwritten_only_by_a_member_that_still_has_the_lock() {
+    for order in Order::ALL {
+        for (is_taken_over, committed) in [(true, 7), (false, 2)] {
+            let cluster = Cluster::with(1, 10);
+            let host = cluster.host();
+            let consumer = started(order.of(host.member())).await;
+            receive(&consumer).await.ack();
+            let second = receive(&consumer).await;
+            assert!(within(2 * SECOND, || cluster.committed(0) == 1).await);
+            // A commit becomes due before the member learns who has the lock.
+            host.fail(LOCK, Fault::Delay(3 * SECOND));
+            host.cut();
+            second.ack();
+            cluster.brokers().queue(&queue(0)).committed = Some(7);
+            if is_taken_over {
+                cluster.brokers().locks.values_mut().for_each(|(holder, _)| *holder = JAVA.into());
+            }
+            sleep(6 * SECOND).await;
+            assert_eq!(cluster.committed(0), committed, "{order:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_id_is_never_listed_twice_while_a_connection_drains() {
     let go_away = [PULL, COMMIT, MEMBERS].map(|code| (code, Fault::RefuseOnce(Code::GO_AWAY.0)));
     for (code, fault) in go_away.into_iter().chain([(ANY, Fault::Lose), (ANY, Fault::Delay(8 * SECOND))]) {

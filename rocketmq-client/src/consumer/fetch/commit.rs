@@ -204,7 +204,8 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
 /// safe, and wakes the task that releases queues.
 struct Commit {
     offsets: Vec<(Queue, i64)>,
-    /// Whether a queue was left out because its offset must first be read from the master.
+    /// Whether a queue was left out because its offset must first be read from the master, or its lock
+    /// renewed.
     is_postponed: bool,
 }
 
@@ -224,8 +225,9 @@ impl Commit {
                 if let Some(server) = &state.activity.server {
                     copies.push((state.name.clone(), offset, server.clone()));
                 }
-                if state.stored.is_provisional || (may_wait && state.stored.is_unread) {
-                    // The commit could overwrite an offset that the consumer has not seen.
+                let is_in_doubt = state.stored.is_unread || state.stored.is_contested;
+                if state.stored.is_provisional || (may_wait && is_in_doubt) {
+                    // The commit could overwrite an offset that the consumer has not seen, or a new owner's.
                     is_postponed = true;
                     state.stored.has_failed = true;
                     return None;

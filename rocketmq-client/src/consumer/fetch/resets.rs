@@ -17,6 +17,7 @@
 mod verdict;
 
 use std::{
+    mem,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -164,8 +165,8 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
             }
             // Clear the flag even after a failure: a broker that refuses reads, or is too slow for them, must
             // still get commits.
-            queue.update(|state| state.stored.is_unread = false);
-            Some(Reading { queue, offset: offset.ok()?, at, epoch: epoch? })
+            let follows_outage = queue.update(|state| mem::take(&mut state.stored.is_unread))?;
+            Some(Reading { queue, offset: offset.ok()?, at, epoch: epoch?, follows_outage })
         });
         join_all(readings.map(Reading::compare)).await;
     })
@@ -179,6 +180,8 @@ struct Reading<'a> {
     at: Instant,
     /// The queue's seek epoch when the read began. A later seek makes the reading stale.
     epoch: Epoch,
+    /// Whether this is the first read since a pull failed without a response.
+    follows_outage: bool,
 }
 
 impl Reading<'_> {
@@ -198,6 +201,10 @@ impl Reading<'_> {
             let evidence = evidence?;
             let verdict = decide(evidence);
             apply(verdict, evidence.stored, state);
+            if verdict == Verdict::IgnoreLater && self.follows_outage && state.lease.is_some() {
+                // Another member may have taken over, and could mistake this member's commit for a reset.
+                state.stored.is_contested = true;
+            }
             Some((verdict, evidence, doubted))
         });
         if let Some((verdict, evidence, doubted)) = applied.flatten() {

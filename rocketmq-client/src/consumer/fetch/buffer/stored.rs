@@ -40,6 +40,9 @@ pub(crate) struct StoredOffset {
     start: Option<(i64, Instant)>,
     /// Whether a pull has failed, and no read of the offset has reached the broker since.
     pub(crate) is_unread: bool,
+    /// Whether the stored offset advanced while a group member was out of contact, so that another member may
+    /// own the queue. Regular commits wait until the next lock renewal clears this or loses the queue.
+    pub(crate) is_contested: bool,
     /// Whether the start offset came from a replica and the master has not been queried yet. The master may
     /// have a higher offset.
     pub(crate) is_provisional: bool,
