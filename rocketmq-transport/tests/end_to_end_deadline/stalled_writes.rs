@@ -144,6 +144,14 @@ async fn a_oneway_request_in_the_buffer_of_its_stream_is_not_written_yet() {
     assert_idle(&client);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_oneway_request_with_an_exact_write_count_does_not_wait_for_a_flush() {
+    let (client, mut network) = setup(LARGE_PIPE);
+    let peer = connected(&client, &mut network).await;
+    peer.hold_flush();
+    client.oneway(within(SECOND)).succeeds().await;
+}
+
 #[cfg(feature = "tls")]
 #[tokio::test(start_paused = true)]
 async fn each_oneway_request_that_is_written_over_tls_arrives_after_a_pause() {

@@ -119,6 +119,22 @@ async fn a_last_commit_that_keeps_failing_holds_its_queue_for_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_final_offset_is_committed_after_an_earlier_commit_times_out_during_the_hand_over() {
+    let cluster = Cluster::with(1, 2);
+    let host = cluster.host();
+    let consumer = started(host.member().commit_interval(SECOND)).await;
+    let (first, last) = (receive(&consumer).await, receive(&consumer).await);
+    host.fail(COMMIT, Fault::DelayResponse(20 * SECOND));
+    first.ack();
+    assert!(within(2 * SECOND, || cluster.committed(0) == 1).await);
+    host.heal();
+    last.ack();
+    join(&cluster);
+    assert!(within(10 * SECOND, || owned(&consumer).is_empty()).await);
+    assert_eq!(cluster.committed(0), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queue_that_is_given_up_begins_no_message_and_waits_briefly_for_a_stopped_one() {
     let cluster = Cluster::with(1, 3);
     let host = cluster.host();

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{GroupConsumer, MessageQueue};
+use rocketmq_client::{GroupConsumer, HandlerError, MessageQueue};
 use rocketmq_transport::{Code, test_support::LogSink};
 use tokio::time::{Instant, advance, sleep};
 
@@ -216,6 +216,23 @@ async fn after_a_refused_renewal_nothing_is_delivered_committed_or_sent_back() {
     consumer.shutdown(SECOND).await;
     assert_eq!((cluster.committed(0), host.seen(SEND).len()), (0, 0));
     assert!(logged(&log, "another member has its lock"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_queue_is_not_committed_while_before_release_runs() {
+    let cluster = Cluster::with(1, 2);
+    let host = cluster.host();
+    let builder = host.member().ordered_by_key().before_release(|_| pending::<Result<(), HandlerError>>());
+    let consumer = started(builder).await;
+    // The failed commit is still due when the queue is lost.
+    host.fail(COMMIT, Fault::Refuse(16, "no permission"));
+    receive(&consumer).await.ack();
+    let second = receive(&consumer).await;
+    lock_for_java(&cluster);
+    assert!(within(12 * SECOND, || second.is_revoked()).await);
+    host.heal();
+    sleep(20 * SECOND).await;
+    assert_eq!(cluster.committed(0), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
-use rocketmq_transport::{Certainty, Limit, RequestDeadline};
+use rocketmq_client::{Client, Message, Producer, SendError, SendErrorKind, SendOptions, SendReceipt};
+use rocketmq_transport::{Certainty, Limit, RequestDeadline, Stage};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -140,6 +140,38 @@ async fn a_send_that_has_given_way_is_written_only_if_its_response_can_arrive_in
         assert_eq!(broker.count(SEND), written);
         assert_eq!(names.count(ROUTE), 1, "giving way casts no doubt on the route");
     }
+}
+
+/// A producer with a shared client, whose link needs 5 s for 1 MB. Its route arrives after `lookup`.
+fn behind_a_slow_link(lookup: Duration) -> Producer {
+    let network = Network::default();
+    network.always("ns:1", Reply::Body(lookup, ONE_BROKER));
+    network.always("a:1", STORED);
+    let link = Link::new(network, Duration::ZERO).with_socket_buffer(16 << 10);
+    link.set_upstream(200_000);
+    let client = Client::builder().namesrv("ns:1").connector(Arc::new(link)).build().unwrap();
+    client.producer("group").build().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_gives_way_at_the_same_age_however_long_its_route_took() {
+    for lookup in [20 * MS, 500 * MS] {
+        let error = send_behind_a_large_message(&behind_a_slow_link(lookup)).await.unwrap_err();
+        let age = error.stage_clock().spent(Stage::Route).unwrap() + error.attempts()[0].elapsed();
+        assert_eq!(age, 2_400 * MS, "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_gives_way_after_a_shutdown_fails_with_its_own_error() {
+    let producer = behind_a_slow_link(Duration::ZERO);
+    let shutdown = async {
+        sleep(SECOND).await;
+        producer.shutdown(Duration::ZERO).await
+    };
+    let error = tokio::join!(send_behind_a_large_message(&producer), shutdown).0.unwrap_err();
+    assert!(matches!(error.kind(), SendErrorKind::Transport(_)), "{error}");
+    assert_eq!((error.certainty(), error.elapsed()), (Certainty::NotSent, 2_400 * MS), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

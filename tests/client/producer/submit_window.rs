@@ -1,6 +1,6 @@
 //! `submit` accepts what the brokers can store in time.
 
-use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
+use std::{future::poll_fn, iter::once, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use rocketmq_client::{AutoBatch, Delay, Message, Producer, ProducerBuilder};
@@ -107,6 +107,39 @@ async fn concurrent_callers_all_get_their_turn_and_one_that_gives_up_holds_nobod
     };
     let (_, waited) = tokio::join!(small, large);
     assert!(waited < 3 * SECOND, "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_topic_lets_the_large_message_of_another_take_its_turn() {
+    let (link, producer) = linked(10 * MS);
+    let producer = producer.build().unwrap();
+    link.set_bandwidth(1_000_000);
+    let large = async {
+        sleep(SECOND).await;
+        import(&producer, once(Message::new("uploads", vec![0; 1_000_000]))).await
+    };
+    let (_, waited) = tokio::join!(import(&producer, lines(600, 10_000, 0)), large);
+    assert!(waited < 2 * SECOND, "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn beside_a_full_window_a_few_topics_get_a_small_share_each() {
+    let network = Network::default();
+    network.name_server(MANY_QUEUES);
+    network.always("a:1", Reply::Silence);
+    // The window holds 96 KiB. The reserve holds 48 KiB, of which a topic may use 12 KiB.
+    let producer = network.producer().timeout(3 * SECOND).build().unwrap();
+    let is_accepted = async |topic, bytes| {
+        let submit = producer.submit(Message::new(topic, vec![0; bytes]));
+        timeout(10 * MS, submit).await.map(Result::unwrap).is_ok()
+    };
+    assert!(is_accepted("stuck", 100_000).await);
+    assert!(!is_accepted("a", 20_000).await, "it exceeds a share");
+    for topic in ["a", "b", "c", "d"] {
+        assert!(is_accepted(topic, 10_000).await, "{topic}");
+        assert!(!is_accepted(topic, 10_000).await, "{topic} has used its share");
+    }
+    assert!(!is_accepted("e", 10_000).await, "the reserve is used up");
 }
 
 #[tokio::test(start_paused = true)]
