@@ -149,8 +149,8 @@ fn behind_a_slow_link(lookup: Duration) -> Producer {
     network.always("a:1", STORED);
     let link = Link::new(network, Duration::ZERO).with_socket_buffer(16 << 10);
     link.set_upstream(200_000);
-    let client = Client::builder().namesrv("ns:1").connector(Arc::new(link)).build().unwrap();
-    client.producer("group").build().unwrap()
+    let client = Client::builder().namesrv("ns:1").connector(Arc::new(link)).build().expect("valid settings");
+    client.producer("group").build().expect("valid settings")
 }
 
 #[tokio::test(start_paused = true)]
