@@ -143,6 +143,7 @@ async fn a_send_that_has_given_way_is_written_only_if_its_response_can_arrive_in
 }
 
 /// A producer with a shared client, whose link needs 5 s for 1 MB. Its route arrives after `lookup`.
+/// The broker responds at once, so a queued send gives way after 2.4 s, which is four fifths of its timeout.
 fn behind_a_slow_link(lookup: Duration) -> Producer {
     let network = Network::default();
     network.always("ns:1", Reply::Body(lookup, ONE_BROKER));
