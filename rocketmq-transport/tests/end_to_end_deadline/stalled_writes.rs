@@ -3,7 +3,7 @@
 use rocketmq_transport::{
     Certainty, Limit, Stage, TransportError, TransportErrorKind, WriteReport, test_support::settle,
 };
-use tokio::time::sleep;
+use tokio::time::{advance, sleep};
 
 use crate::support::*;
 
@@ -65,6 +65,64 @@ async fn a_request_that_expires_in_a_stalled_write_retires_the_connection() {
     let _next = client.call(within(SECOND));
     settle().await;
     assert_eq!(network.dials(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_for_the_whole_budget_of_a_request_and_min_silence_retires_the_connection() {
+    // The write stalls at 0 ms. A negative start is a request that was queued before that.
+    for (starts_at, budget, dials) in [(600, 500, 2), (400, 500, 1), (100, 2_000, 2), (-500, 2_000, 1)] {
+        let (client, mut network) = setup(64);
+        let mut paused = connected(&client, &mut network).await;
+        let _started = client.call(within(60 * SECOND).body(vec![1; 4096]));
+        let patient = client.call(within(60 * SECOND));
+        settle().await;
+        sleep(ms(u64::try_from(starts_at).unwrap_or(0))).await;
+        let expiring = client.call(within(ms(budget)));
+        if let Ok(early) = u64::try_from(-starts_at) {
+            sleep(ms(early)).await;
+            paused.read_bytes(1).await;
+        }
+        expiring.fails().await;
+        let _next = client.call(within(SECOND));
+        settle().await;
+        assert_eq!(network.dials(), dials, "{budget} ms from {starts_at} ms");
+        assert!(patient.is_pending().await, "the peer may only be pausing");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_of_this_process_does_not_count_as_a_stalled_write() {
+    let (client, mut network) = setup(64);
+    let _peer = connected(&client, &mut network).await;
+    let _started = client.call(within(60 * SECOND).body(vec![1; 4096]));
+    let expiring = client.call(within(ms(500)));
+    settle().await;
+    advance(2 * SECOND).await;
+    assert!(expiring.fails().await.client_stalled().is_some());
+    let _next = client.call(within(SECOND));
+    settle().await;
+    assert_eq!(network.dials(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_connection_stays_open_for_the_late_response_to_a_written_request() {
+    for is_oneway in [false, true] {
+        let (client, mut network) = setup(1_000);
+        let mut paused = connected(&client, &mut network).await;
+        let written = client.call(within(3 * SECOND));
+        let blocked = within(3 * SECOND).body(vec![1; 4096]);
+        let error =
+            if is_oneway { client.oneway(blocked).fails().await } else { client.call(blocked).fails().await };
+        assert_ended(&error, Stage::Writing, Certainty::Unknown);
+        let late = written.fails().await.late_answer().cloned().unwrap();
+        sleep(5 * SECOND).await;
+        assert_eq!(client.usage().connections, 1);
+        let request = paused.expect().await;
+        paused.respond(&request).await;
+        assert!(late.wait().await.is_some());
+        settle().await;
+        assert_eq!(client.usage().data.bytes, 0, "the blocked frame alone is not kept");
+    }
 }
 
 #[tokio::test(start_paused = true)]

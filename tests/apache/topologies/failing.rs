@@ -1,12 +1,16 @@
 //! One of two brokers is shut down, frozen or killed in the middle of steady traffic. All producers have the
 //! default budget of 3 s.
 
-use std::{collections::HashMap, thread};
+use std::{collections::HashMap, thread, time::Duration};
 
-use rocketmq_client::{Duplicates, Producer};
+use rocketmq_client::{Duplicates, LateOutcome, Message, Producer, SendOptions};
 use rocketmq_tests::apache::{Cluster, Member, connections_to, wait_for};
-use rocketmq_transport::{Certainty, Stage};
-use tokio::{runtime::Handle, task::block_in_place};
+use rocketmq_transport::{Certainty, RequestDeadline, Stage};
+use tokio::{
+    runtime::Handle,
+    task::{JoinSet, block_in_place},
+    time::interval,
+};
 
 use crate::support::{
     explain::LoggedProducer,
@@ -61,6 +65,62 @@ async fn a_killed_broker_fails_no_send_that_another_one_could_take() {
     cluster.restart(FAILING).unwrap_or_else(|error| panic!("{error}"));
     outcomes.check(&cluster);
     log.assert_explained(&["connection-refused", "connection-lost", "no-such-queue"], "killed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_that_fills_the_socket_loses_no_late_response_and_no_written_oneway_message() {
+    const TOPIC: &str = "paused-with-full-socket";
+    let mut cluster = pair().lock().await;
+    cluster.create_topic(TOPIC, 4).expect("running brokers");
+    let namesrv = cluster.namesrv().to_string();
+    let producer = started(Producer::builder(TOPIC).namesrv(&namesrv)).await;
+    // The key keeps all messages at one broker.
+    let message =
+        |number| Message::new(TOPIC, vec![7; 10_000]).with_flag(number).with_sharding_key("one").unwrap();
+    let patient = SendOptions::default().with_deadline(RequestDeadline::after(BUDGET));
+    let first = producer.send_with(message(0), patient).await.unwrap();
+    let broker = Member::Broker(usize::from(first.attempts()[0].broker() != "broker-a"));
+
+    cluster.freeze(broker).expect("a running process");
+    let mut sends = JoinSet::new();
+    let mut pace = interval(Duration::from_millis(20));
+    for number in 1..=400 {
+        pace.tick().await;
+        let (producer, message) = (producer.clone(), message(number));
+        sends.spawn(async move {
+            let is_oneway = number % 2 == 0;
+            let result = if is_oneway {
+                producer.send_oneway(message).await.map(drop)
+            } else {
+                producer.send(message).await.map(drop)
+            };
+            (number, is_oneway, result)
+        });
+    }
+    cluster.thaw(broker).expect("a frozen process");
+
+    let (mut reported, mut unsettled, mut late) = (Vec::new(), Vec::new(), 0);
+    for (number, is_oneway, result) in sends.join_all().await {
+        match result {
+            Ok(()) => reported.push(number),
+            Err(_) if is_oneway => {}
+            Err(error) if matches!(error.late_outcome(BUDGET).await, LateOutcome::Stored { .. }) => {
+                reported.push(number);
+                late += 1;
+            }
+            Err(_) => unsettled.push(number),
+        }
+    }
+    let complete_store = || {
+        let store = cluster.dump(TOPIC).map_err(|error| error.to_string())?;
+        let stored = Vec::from_iter(store.iter().map(|record| record.flag));
+        let lost = Vec::from_iter(reported.iter().filter(|number| !stored.contains(number)));
+        if lost.is_empty() { Ok(stored) } else { Err(format!("{lost:?} are lost; {late} were settled late")) }
+    };
+    let stored =
+        wait_for("the written messages", BUDGET, complete_store).unwrap_or_else(|error| panic!("{error}"));
+    unsettled.retain(|number| stored.contains(number));
+    assert!(late > 0 && unsettled.is_empty(), "{late} were settled late, and {unsettled:?} never");
 }
 
 /// Two producers that send at the same time.

@@ -3,7 +3,10 @@
 use std::{
     io,
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -33,6 +36,8 @@ struct Direction {
     bytes_per_second: Mutex<Option<u32>>,
     /// When the bytes accepted so far will have been transmitted.
     free_at: Mutex<Option<Instant>>,
+    /// Until then, the receiver does not read.
+    paused_until: Mutex<Option<Instant>>,
 }
 
 impl Link {
@@ -76,10 +81,19 @@ impl Link {
         self.silence.notify_waiters();
     }
 
-    /// Forwards one direction of a connection until it ends.
+    /// Makes the servers stop reading for `time`, as a suspended process does. They still accept connections.
+    ///
+    /// A server's socket takes as many bytes as the client's. The client's socket sends the rest one round trip
+    /// after the pause. As with TCP, that rest is lost if a response first finds the client's socket closed.
+    pub(crate) fn pause(&self, time: Duration) {
+        *self.directions[0].paused_until.lock().expect("no panic") = Some(Instant::now() + time);
+    }
+
+    /// Forwards one direction of a connection until it ends. `is_reset` is shared by both directions.
     async fn forward(
         &self,
         direction: &Direction,
+        is_reset: &AtomicBool,
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
@@ -88,9 +102,22 @@ impl Link {
             // A chunk is taken from the socket before it is transmitted, so a large chunk would effectively
             // enlarge a small buffer.
             let mut buffer = vec![0; CHUNK_BYTES.min(self.socket_bytes.div_ceil(8))];
+            let mut unread = 0;
             while let Ok(read @ 1..) = from.read(&mut buffer).await {
                 let left_at = direction.transmit(read);
-                drop(sender.send((left_at + self.round_trip / 2, buffer[..read].to_vec())));
+                let arrives_at = left_at + self.round_trip / 2;
+                let resumes_at =
+                    direction.paused_until.lock().expect("no panic").filter(|at| *at > arrives_at);
+                drop(sender.send((resumes_at.unwrap_or(arrives_at), buffer[..read].to_vec())));
+                if let Some(resumes_at) = resumes_at {
+                    unread += read;
+                    if unread >= self.socket_bytes {
+                        sleep_until(resumes_at + self.round_trip + Duration::from_millis(1)).await;
+                        if is_reset.load(Relaxed) {
+                            break;
+                        }
+                    }
+                }
                 // Timers count in milliseconds, so a connection may be that far ahead.
                 if left_at > Instant::now() + Duration::from_millis(2) {
                     sleep_until(left_at - Duration::from_millis(1)).await;
@@ -102,7 +129,7 @@ impl Link {
                 if due > Instant::now() {
                     sleep_until(due).await;
                 }
-                to.write_all(&bytes).await?;
+                to.write_all(&bytes).await.inspect_err(|_| is_reset.store(true, Relaxed))?;
             }
             to.shutdown().await
         };
@@ -131,8 +158,9 @@ impl Connector for Link {
             tokio::spawn(async move {
                 let (from_client, to_client) = split(far);
                 let (from_server, to_server) = split(server);
-                let requests = link.forward(&link.directions[0], from_client, to_server);
-                let responses = link.forward(&link.directions[1], from_server, to_client);
+                let is_reset = AtomicBool::new(false);
+                let requests = link.forward(&link.directions[0], &is_reset, from_client, to_server);
+                let responses = link.forward(&link.directions[1], &is_reset, from_server, to_client);
                 // Pinned here, so that a silent connection keeps its streams open.
                 let forwarding = pin!(async { tokio::join!(requests, responses) });
                 tokio::select! {

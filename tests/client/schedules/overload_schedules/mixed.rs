@@ -2,15 +2,18 @@
 //!
 //! A seed draws a [`Mix`] of one [`Shape`]. The main rule is that load shedding does no harm. To see what a
 //! load does without shedding, it is run again with deadlines so distant that no send gives way.
+//! [`results`] checks what the callers are told, and [`recovery`] has the series with a passing fault.
 
 mod mix;
+mod recovery;
+mod results;
 mod simulation;
 
 use self::{
     mix::{Event, Flow, Method, Mix, Pace, Shape},
     simulation::{Run, simulate},
 };
-use super::{judge::has_true_certainty, records::figures, schedule::SOCKET_BYTES};
+use super::{records::figures, schedule::SOCKET_BYTES};
 use crate::{
     schedules::delivery_schedules::{replay_command, seeds},
     support::{network::MS, values::SECOND},
@@ -20,7 +23,7 @@ fn check(mixes: impl IntoIterator<Item = Mix>) {
     let mut failures = Vec::new();
     for mix in mixes {
         let run = simulate(&mix);
-        figures(&run.calls).save(mix.seed, format_args!("{:?}", mix.shape));
+        figures(&run.calls).save(mix.seed, mix.label());
         if let Some(violation) = violation(&mix, &run) {
             failures.push(format!("{mix:?}\n  replay: {}\n  {violation}", replay_command(mix.seed)));
         }
@@ -29,19 +32,16 @@ fn check(mixes: impl IntoIterator<Item = Mix>) {
 }
 
 fn violation(mix: &Mix, run: &Run) -> Option<String> {
-    for (flow, call) in run.with_flows(mix).filter(|(flow, _)| flow.method != Method::Oneway) {
-        if !has_true_certainty(call) {
-            return Some(format!("a wrong certainty: {call}"));
-        }
-        if call.ended > call.began + flow.timeout + 3 * MS {
-            return Some(format!("a send outlasts its deadline: {call}"));
-        }
+    if let Some(untruth) = results::untruth(mix, run) {
+        return Some(untruth);
     }
     match mix.shape {
         Shape::Uploads | Shape::SlowTopic | Shape::Pause | Shape::Burst => shedding_does_no_harm(mix, run),
         Shape::DeadConnection => unwritten_sends_move(mix, run),
         Shape::StuckTopic => the_healthy_topic_keeps_its_rate(mix, run),
         Shape::OnewayOverload | Shape::Slowdown => an_overload_leaves_goodput(mix, run),
+        Shape::Recovery => recovery::is_as_good_as_new(mix, run),
+        Shape::Shutdown => None,
     }
 }
 
@@ -183,6 +183,15 @@ fn sends_move_away_from_a_connection_that_has_died_silently() {
     let mix = Mix::scripted(Shape::DeadConnection, [flow]);
     // The socket holds a few requests.
     assert_fails_at_most(3, &Mix { event: Some(Event::DeadConnection), length: 40 * SECOND, ..mix });
+}
+
+#[test]
+fn short_timeouts_leave_a_dead_connection_after_a_second() {
+    let large = Flow { timeout: 500 * MS, body_bytes: 100_000, ..Flow::small(50 * MS) };
+    for flow in [large, Flow { method: Method::Oneway, body_bytes: 10_000, ..large }] {
+        let mix = Mix::scripted(Shape::DeadConnection, [flow]);
+        assert_fails_at_most(21, &Mix { event: Some(Event::DeadConnection), ..mix });
+    }
 }
 
 #[test]

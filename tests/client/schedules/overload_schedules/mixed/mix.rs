@@ -31,6 +31,8 @@ pub(super) struct Mix {
     pub(super) max_in_flight: Option<u32>,
     /// How long broker b takes to respond.
     pub(super) refunds_delay: Option<Duration>,
+    /// Whether the route of [`ORDERS`] also lists a broker that refuses connections.
+    pub(super) has_dead_broker: bool,
     pub(super) event: Option<Event>,
     /// When the event and the bursts begin.
     pub(super) event_at: Duration,
@@ -54,12 +56,20 @@ pub(super) enum Shape {
     OnewayOverload,
     /// `max_in_flight` allows only two thirds of the load, and then responses become much slower.
     Slowdown,
+    /// A load below the capacity meets a fault that ends.
+    Recovery,
+    /// The producer shuts down during a fault, with half of its timeout as the bound.
+    Shutdown,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// Broker a freezes for this long.
+    /// Broker a reads requests, but processes none for this long.
     Pause(Duration),
+    /// The servers do not even read for this long, so the sockets fill up.
+    Suspension(Duration),
+    /// All connections are closed, and new ones are refused for this long.
+    Outage(Duration),
     /// The open connections carry nothing any more, and are not closed. New connections work.
     DeadConnection,
     RefundsDown,
@@ -94,6 +104,8 @@ pub(super) enum Pace {
     Burst(usize),
     /// Each of these tasks awaits one send after another.
     Tasks(usize),
+    /// This many calls begin together in each interval. A round that takes longer delays the next.
+    Rounds(usize, Duration),
 }
 
 impl Flow {
@@ -111,6 +123,7 @@ impl Flow {
             }
             Pace::Burst(calls) => vec![mix.event_at; calls],
             Pace::Tasks(tasks) => vec![Duration::ZERO; tasks],
+            Pace::Rounds(..) => vec![Duration::ZERO],
         }
     }
 }
@@ -126,6 +139,7 @@ impl Mix {
             bandwidth: None,
             max_in_flight: None,
             refunds_delay: None,
+            has_dead_broker: false,
             event: None,
             event_at: SECOND,
         }
@@ -150,6 +164,7 @@ impl Mix {
         match shape {
             Uploads | SlowTopic | OnewayOverload => mix.with_full_link(rng),
             Pause | Burst | Slowdown => mix.with_permits(rng),
+            Shape::Recovery | Shape::Shutdown => unreachable!("another series draws these"),
             DeadConnection => {
                 let flow = Flow { body_bytes: log_uniform(rng, 2e3..2e5) as usize, ..small };
                 let length = mix.length + 5 * SECOND.min(10 * timeout);
@@ -228,6 +243,13 @@ impl Mix {
         };
         self.flows[0].pace = Pace::Every(at_capacity.div_f64(load));
         self
+    }
+
+    /// Names the kind of mix in the list of `tests/compare`.
+    pub(super) fn label(&self) -> String {
+        let Flow { method, timeout, .. } = self.flows[0];
+        let event = self.event.map_or_else(String::new, |event| format!(", {event:.1?}"));
+        format!("{:?}, {method:?} within {timeout:.1?}{event}", self.shape)
     }
 
     /// The same load with deadlines so distant that no send gives way.

@@ -1,10 +1,13 @@
 //! Runs a mix against the broker model. Times count from the start of the load.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use rocketmq_client::{
-    Attempt, Message, MessageQueue, Producer, SendError, SendOptions,
+    Attempt, LateOutcome, Message, MessageQueue, Producer, SendError, SendOptions, ShutdownReport,
     transport::{Limit, RequestDeadline},
 };
 use tokio::{
@@ -13,7 +16,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::mix::{Event, Flow, Method, Mix, ORDERS, Pace, REFUNDS};
+use super::mix::{Event, Flow, Method, Mix, ORDERS, Pace, REFUNDS, Shape};
 use crate::{
     schedules::{
         delivery_schedules::seeded::with_runtime,
@@ -36,6 +39,13 @@ pub(super) struct Run {
     pub(super) calls: Vec<Call>,
     /// The index of each call's flow.
     flows: Vec<usize>,
+    /// For each call, how many connections were opened after it was made.
+    pub(super) later_connections: Vec<usize>,
+    /// For each call, whether it failed and `late_outcome` then reported it as stored.
+    pub(super) is_stored_late: Vec<bool>,
+    /// Whether a `flush` after the last call succeeded.
+    pub(super) is_flushed: bool,
+    pub(super) shutdown: Option<ShutdownReport>,
 }
 
 impl Run {
@@ -61,6 +71,10 @@ async fn run(mix: &Mix) -> Run {
         cluster.brokers().backlogs.set_capacity(broker, 0, ample);
     }
     let host = cluster.host();
+    if mix.has_dead_broker {
+        cluster.fill(&MessageQueue::new(ORDERS, "c", 0), 0);
+        host.path().redirects.insert("c:1", None);
+    }
     let link = Link::new(host.clone(), mix.round_trip).with_socket_buffer(SOCKET_BYTES);
     let producer = connect(mix, &host, &link).await;
     if let Some(bandwidth) = mix.bandwidth {
@@ -73,26 +87,56 @@ async fn run(mix: &Mix) -> Run {
     host.path().exchanges = Some(Vec::new());
 
     let start = Instant::now();
-    let load = Arc::new(Load { mix: mix.clone(), producer, start, flows: Mutex::default() });
+    let load = Arc::new(Load {
+        mix: mix.clone(),
+        cluster: cluster.clone(),
+        producer,
+        start,
+        made: Mutex::default(),
+    });
     let flows = join_all((0..mix.flows.len()).map(|index| Arc::clone(&load).run_flow(index)));
     let event = async {
         sleep(mix.event_at).await;
         match mix.event {
             Some(Event::Pause(time)) => cluster.brokers().backlogs.freeze("a", time),
+            Some(Event::Suspension(time)) => link.pause(time),
+            Some(Event::Outage(time)) => {
+                host.crash();
+                sleep(time).await;
+                host.path().refuses_connections = false;
+            }
             Some(Event::DeadConnection) => link.silence(),
             Some(Event::RefundsDown) => cluster.brokers().stop_master("b"),
             Some(Event::Slowdown(delay)) => host.fail(SEND, Fault::DelayResponse(delay)),
             None => {}
         }
     };
-    let mut calls = Vec::from_iter(tokio::join!(flows, event).0.into_iter().flatten());
+    let shutdown = async {
+        if mix.shape != Shape::Shutdown {
+            return None;
+        }
+        sleep(mix.length).await;
+        Some(load.producer.shutdown(mix.flows[0].timeout / 2).await)
+    };
+    let (calls, (), shutdown) = tokio::join!(flows, event, shutdown);
+    let is_flushed = load.producer.flush().await.is_ok();
+    let (flows, later_connections) = lock(&load.made)
+        .iter()
+        .map(|(flow, connections)| (*flow, cluster.connections() - connections))
+        .unzip();
+    let mut calls = Vec::from_iter(calls.into_iter().flatten());
     calls.sort_by_key(|call| call.number);
     // A request from the last calls may still be in transit.
     sleep(MINUTE).await;
     let exchanges = host.path().exchanges.take().expect("the path records them");
     add_requests(&mut calls, &exchanges, start, mix.round_trip / 2);
-    let flows = lock(&load.flows).clone();
-    Run { calls, flows }
+    let is_stored_late = join_all(calls.iter().map(is_stored_late)).await;
+    Run { calls, flows, later_connections, is_stored_late, is_flushed, shutdown }
+}
+
+async fn is_stored_late(call: &Call) -> bool {
+    let Err(error) = &call.result else { return false };
+    matches!(error.late_outcome(MINUTE).await, LateOutcome::Stored { .. })
 }
 
 /// Builds a producer that has its routes and connections, for which a short timeout would leave no time.
@@ -114,13 +158,17 @@ struct Load {
     mix: Mix,
     producer: Producer,
     start: Instant,
-    /// The index of the flow of each call so far.
-    flows: Mutex<Vec<usize>>,
+    cluster: Cluster,
+    /// For each call so far, the index of its flow and the number of connections opened before it.
+    made: Mutex<Vec<(usize, usize)>>,
 }
 
 impl Load {
     async fn run_flow(self: Arc<Self>, index: usize) -> Vec<Call> {
         let flow = self.mix.flows[index];
+        if let Pace::Rounds(size, interval) = flow.pace {
+            return self.run_rounds(index, size, interval).await;
+        }
         let mut tasks = JoinSet::new();
         for time in flow.times(&self.mix) {
             sleep_until(self.start + time).await;
@@ -140,13 +188,23 @@ impl Load {
         tasks.join_all().await.into_iter().flatten().collect()
     }
 
+    async fn run_rounds(&self, index: usize, size: usize, interval: Duration) -> Vec<Call> {
+        let mut calls = Vec::new();
+        while self.start.elapsed() < self.mix.length {
+            let next = Instant::now() + interval;
+            calls.extend(join_all((0..size).map(|_| self.call(index, None))).await);
+            sleep_until(next).await;
+        }
+        calls
+    }
+
     /// Makes one call. Drops `returned` when `submit` has returned.
     async fn call(&self, index: usize, returned: Option<oneshot::Sender<()>>) -> Call {
         let flow = &self.mix.flows[index];
         let number = {
-            let mut flows = lock(&self.flows);
-            flows.push(index);
-            flows.len() - 1
+            let mut made = lock(&self.made);
+            made.push((index, self.cluster.connections()));
+            made.len() - 1
         };
         let message = message(flow, number);
         let called = self.start.elapsed();
