@@ -1,16 +1,16 @@
 //! How a send waits for a permit or a processor, and how it gives way to newer sends under overload.
 //! `policy/load_shedding.rs` decides when.
 
-use std::time::Duration;
-
 use rocketmq_transport::Stage;
 use tokio::time::{Instant, sleep};
 
-use super::{history::History, routing::Routing, spec::SendSpec};
+use super::{
+    history::History,
+    spec::{MessageKind, SendSpec},
+};
 use crate::{
     producer::{
         outcome::error_kind::SendErrorKind,
-        policy::select::TriedBrokers,
         state::permits::{SendPermit, SendPermits},
     },
     runtime::time::until,
@@ -26,7 +26,7 @@ pub(super) async fn wait_in_queue<F: Future>(spec: &SendSpec<'_>, join: impl Fn(
         if let Some(output) = until(spec.deadline.capped(patience).at(), join()).await {
             return Some(output);
         }
-        until_in_time(spec, |remaining| latest.fits(spec.request_bytes(), remaining)).await?;
+        until_in_time(spec).await?;
     }
 }
 
@@ -44,41 +44,19 @@ pub(super) async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
-pub(super) async fn give_way<'s>(
-    spec: &SendSpec<'s>,
-    permit: &mut Option<SendPermit<'s>>,
-    routing: &Routing<'_>,
-    tried: &TriedBrokers,
-    history: &mut History,
-) -> Result<(), SendErrorKind> {
-    // With `max_in_flight`, the newer sends are waiting for this permit.
-    *permit = None;
-    let fits = |remaining| {
-        let pick = routing.pick(tried, None, Instant::now());
-        pick.is_none_or(|pick| {
-            routing.latencies()[pick.index].response_time.fits(spec.request_bytes(), remaining)
-        })
-    };
-    if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
-        return Err(history.last_failure());
-    }
-    if let Some(permits) = &spec.producer.permits {
-        *permit = Some(wait_for_permit(spec, permits, history).await?);
-    }
-    Ok(())
-}
-
-/// Keeps a send that has given way out of its wait queue until a response `fits` into its remaining time. A
+/// Keeps a send that has given way out of its wait queue until a response like the latest would be in time. A
 /// late request would only take capacity from those that can still be confirmed. Returns `None` at the
 /// deadline.
-async fn until_in_time(spec: &SendSpec<'_>, fits: impl Fn(Duration) -> bool) -> Option<()> {
+async fn until_in_time(spec: &SendSpec<'_>) -> Option<()> {
     loop {
         let remaining = spec.deadline.remaining(Instant::now());
         if remaining.is_zero() {
             return None;
         }
-        if fits(remaining) {
+        // A one-way send needs no response, and none might ever come to lower the estimate.
+        if spec.kind == MessageKind::Oneway
+            || spec.producer.response_time.fits(spec.request_bytes(), remaining)
+        {
             return Some(());
         }
         // Poll, so that responses on the fast path need not notify anyone.
