@@ -259,6 +259,11 @@ impl TransportConfig {
 /// Under either policy, a write that makes no progress, or whose caller has gone, may hold up other requests
 /// for 3 s, or for [`min_silence`](TransportConfig::min_silence) if that is longer. The connection is then
 /// retired, and its unwritten requests fail with [`NotStarted`](crate::TransportErrorKind::NotStarted).
+/// It is retired earlier, which fails no request, if a request times out after the write has stalled for its
+/// whole budget and for `min_silence`.
+///
+/// A retired connection gives up a blocked frame once no caller waits, and no fully written request awaits
+/// a late response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetirePolicy {

@@ -209,10 +209,11 @@ fn finish_draining(
 ) -> bool {
     let counts = connection.shared.table.counts();
     let cause = if reason == RetireReason::Closed { CloseCause::Closed } else { CloseCause::Retired(reason) };
-    // Late responses are not worth the memory and the bandwidth of a frame that nobody waits for.
-    let awaits_late_responses = counts.tombstones > 0
-        && reason != RetireReason::Closed
-        && !connection.shared.liveness.is_write_blocked();
+    // A partly written frame that nobody waits for is not worth its memory and bandwidth. But the peer may
+    // respond to a fully written one. At a closed socket, that response would also cause a reset, which
+    // discards the one-way requests that are still in the socket's buffer.
+    let awaits_late_responses =
+        counts.tombstones > connection.shared.liveness.blocked_calls() && reason != RetireReason::Closed;
     let is_drained = counts.pending == 0 && !awaits_late_responses;
     let drain_until = since.checked_add(connection.shared.config.max_drain);
     if is_drained || drain_until.is_some_and(|until| until <= now) {

@@ -22,6 +22,12 @@ use crate::{
 impl ConnectionShared {
     /// Cancels the request because its deadline or start-by time has passed, or its caller dropped it.
     pub(crate) fn cancel(&self, record: &Arc<RequestRecord>, cancellation: Cancellation, now: Instant) {
+        // Retire before the caller is woken, so that its next request takes a new connection.
+        if cancellation == Cancellation::DeadlineExpired
+            && self.has_write_stalled_for(record.terms.deadline.budget(), now)
+        {
+            self.retire(RetireReason::Silence, now);
+        }
         let effect = record.cancel(cancellation, now);
         let is_response_timeout = cancellation == Cancellation::DeadlineExpired
             && matches!(effect, Effect::Tombstone { written: Some(_) });
@@ -29,6 +35,14 @@ impl ConnectionShared {
         if is_response_timeout && self.config.retire == RetirePolicy::OnTimeout {
             self.retire(RetireReason::Timeout, now);
         }
+    }
+
+    /// Whether the write has made no progress for `budget`, and for at least `min_silence`.
+    fn has_write_stalled_for(&self, budget: Duration, now: Instant) -> bool {
+        let Some(since) = self.liveness.write_stalled_since() else { return false };
+        // While this process was stalled, the writer could not notice that the socket had room.
+        let own_stalls = self.stalls.stalled_during(&(since..now)).unwrap_or_default();
+        (now - since).saturating_sub(own_stalls) >= budget.max(self.config.min_silence)
     }
 
     /// Carries out an effect.

@@ -34,6 +34,8 @@ pub(crate) struct Liveness {
     blocked_since: AtomicU64,
     /// When the writer found that nobody waits for the frame that it is writing, or 0 if somebody does.
     abandoned_since: AtomicU64,
+    /// How many partly written frames expect a response, as of the last blocked write.
+    blocked_calls: AtomicU64,
     /// Notified when the writer becomes blocked.
     blocked: Notify,
     /// The highest version of a response. Negative until one was received.
@@ -67,6 +69,7 @@ impl Liveness {
             last_congested: AtomicU64::new(0),
             blocked_since: AtomicU64::new(0),
             abandoned_since: AtomicU64::new(0),
+            blocked_calls: AtomicU64::new(0),
             blocked: Notify::new(),
             peer_version: AtomicI32::new(-1),
             last_empty: AtomicU64::new(0),
@@ -162,8 +165,10 @@ impl Liveness {
         self.last_response().max(self.instant(self.last_partial.load(Relaxed)))
     }
 
-    /// Records that a write blocked at `now`. Only the writer calls this, so updates cannot race.
-    pub(crate) fn mark_write_blocked(&self, now: Instant) {
+    /// Records that a write blocked at `now`, with this many `calls` partly written. Only the writer calls
+    /// this, so updates cannot race.
+    pub(crate) fn mark_write_blocked(&self, calls: u64, now: Instant) {
+        self.blocked_calls.store(calls, Relaxed);
         if self.blocked_since.load(Relaxed) == 0 {
             self.blocked_since.store(self.since_opened(now).max(1), Relaxed);
             self.blocked.notify_one();
@@ -196,15 +201,15 @@ impl Liveness {
     /// Records that the partly written frame is complete.
     pub(crate) fn mark_frame_finished(&self) {
         self.abandoned_since.store(0, Relaxed);
+        self.blocked_calls.store(0, Relaxed);
     }
 
     pub(crate) fn write_abandoned_since(&self) -> Option<Instant> {
         self.instant(self.abandoned_since.load(Relaxed))
     }
 
-    /// Whether the writer waits for the socket, or is between two writes of an abandoned frame.
-    pub(crate) fn is_write_blocked(&self) -> bool {
-        self.write_stalled_since().or(self.write_abandoned_since()).is_some()
+    pub(crate) fn blocked_calls(&self) -> u64 {
+        self.blocked_calls.load(Relaxed)
     }
 
     /// Whether `version` is higher than the one that is recorded.

@@ -128,7 +128,8 @@ impl Writer {
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(WriteEnd::Failed(CloseCause::Io(Arc::new(error))))),
             Poll::Pending => {
-                self.shared.liveness.mark_write_blocked(now);
+                let calls = self.batch.0.iter().filter(|started| started.record.terms.kind == Kind::Call);
+                self.shared.liveness.mark_write_blocked(calls.count() as u64, now);
                 if self.batch.0.front().is_some_and(|started| !started.record.is_being_written()) {
                     self.shared.liveness.mark_write_abandoned(now);
                 }

@@ -64,6 +64,10 @@ impl SendError {
     /// completes early once no response can arrive: when the connection closes, at the latest when the client
     /// shuts down. The error caches a received response, so later calls return it too.
     ///
+    /// Only four retired connections to a broker are kept for late responses, so a pause of several timeouts
+    /// can leave the oldest sends unsettled. A send whose request was only partly written can stay unsettled
+    /// too.
+    ///
     /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) queries the brokers instead.
     ///
     /// # Cancel safety
