@@ -24,7 +24,7 @@ fn check(mixes: impl IntoIterator<Item = Mix>) {
     for mix in mixes {
         let run = simulate(&mix);
         figures(&run.calls).save(mix.seed, mix.label());
-        if let Some(violation) = violation(&mix, &run) {
+        for violation in [results::untruth(&mix, &run), violation(&mix, &run)].into_iter().flatten() {
             failures.push(format!("{mix:?}\n  replay: {}\n  {violation}", replay_command(mix.seed)));
         }
     }
@@ -32,9 +32,6 @@ fn check(mixes: impl IntoIterator<Item = Mix>) {
 }
 
 fn violation(mix: &Mix, run: &Run) -> Option<String> {
-    if let Some(untruth) = results::untruth(mix, run) {
-        return Some(untruth);
-    }
     match mix.shape {
         Shape::Uploads | Shape::SlowTopic | Shape::Pause | Shape::Burst => shedding_does_no_harm(mix, run),
         Shape::DeadConnection => unwritten_sends_move(mix, run),
