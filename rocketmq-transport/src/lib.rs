@@ -4,8 +4,9 @@
 //! [`Transport::call`] sends a request and waits for its response. One deadline covers admission, connecting,
 //! signing, queueing, writing and waiting for the response. A [`TransportError`] contains the [`Stage`] in
 //! which the request failed, the time spent in each stage ([`StageClock`]), and whether the peer may have
-//! acted on it ([`Certainty`]). A request that times out or is cancelled does not affect others on the same
-//! connection.
+//! acted on it ([`Certainty`]). A request that times out or is cancelled does not fail others on the same
+//! connection, unless its partly written frame holds them up for 3 s. They then fail as `NotStarted`, and can
+//! be sent again; see [`RetirePolicy`].
 //!
 //! The crate implements frames, headers and codes. Topics, queues and brokers are part of `rocketmq-client`.
 //!

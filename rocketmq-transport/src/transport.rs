@@ -167,8 +167,9 @@ impl Transport {
     /// # Cancel safety
     ///
     /// Dropping the future cancels the request and releases its admission permits. A frame that is still
-    /// queued is withdrawn, and none of it is sent. A partly written frame is written to its end, and the
-    /// peer may act on it.
+    /// queued is withdrawn, and none of it is sent. A partly written frame is still written, so the peer may
+    /// act on it. If that write stalls or holds up other requests for 3 s, the connection is
+    /// [retired](crate::RetirePolicy), and the frame may remain incomplete.
     ///
     /// # Examples
     ///

@@ -56,7 +56,7 @@ pub(crate) const EXAMPLES: [Example; 10] = [
         stage: Stage::Writing,
         fault: Fault::Deadline,
         explanation: "Part of the request was sent, and the broker read the rest too slowly (`writing_ms`). The \
-                      rest is still written, because a partial frame would break the connection. The certainty is \
+                      rest is still written, unless that stalls or holds up other requests for 3 s. The certainty is \
                       `Unknown`: the message **may be stored**.",
     },
     Example {

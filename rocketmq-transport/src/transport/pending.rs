@@ -25,7 +25,9 @@ use crate::{
 /// [`Transport::call`](crate::Transport::call).
 ///
 /// The request makes progress whether or not this future is polled. Dropping the future withdraws a frame
-/// that is still queued. A partly written frame is written to its end, and the peer may act on it.
+/// that is still queued. A partly written frame is still written, so the peer may act on it. If that write
+/// stalls or holds up other requests for 3 s, the connection is [retired](crate::RetirePolicy), and the frame
+/// may remain incomplete.
 #[must_use = "a drop cancels the request"]
 pub struct PendingResponse<'t> {
     channels: &'t Arc<Channels>,
