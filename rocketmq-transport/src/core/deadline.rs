@@ -150,8 +150,10 @@ impl RequestDeadline {
     /// # Examples
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>>
-    /// { use std::time::Duration; use rocketmq_transport::RequestDeadline;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    /// use rocketmq_transport::RequestDeadline;
     ///
     /// # async fn load_order() -> u32 { 17 }
     /// let deadline = RequestDeadline::after(Duration::from_secs(3));
