@@ -1,4 +1,4 @@
-//! Members of a group are replaced under traffic. `group_table` has the same runs at full length.
+//! Members of a group are replaced under traffic. `table.rs` runs the same scenarios at full length.
 
 use std::{collections::VecDeque, time::Duration};
 
