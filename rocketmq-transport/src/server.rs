@@ -9,7 +9,6 @@ mod connection;
 mod handler;
 mod output_buffer;
 pub(crate) mod responder;
-mod response_gate;
 mod shared;
 
 use std::{
@@ -38,8 +37,8 @@ use crate::{core::failure::CloseCause, io::stream::Stream};
 /// A listening socket and its connections.
 ///
 /// **The server is for tests and trusted clients.** It has no authentication, no TLS, and no limit on the
-/// number of connections. Each connection is bounded: it starts no request while those in flight have 64 MiB,
-/// and does not poll its handlers while 64 MiB of responses wait for the client.
+/// number of connections. A connection holds up to [`max_in_flight`](ServerConfig::max_in_flight) requests or
+/// their responses, whatever their size. With the defaults, 256 frames of 16 MiB take 4 GiB.
 ///
 /// Dropping the server aborts the listener and all connections. The port is free once the runtime has dropped
 /// their tasks.

@@ -60,7 +60,7 @@ impl ReadBuffer {
     }
 
     /// Reads once and returns the number of bytes, which is 0 at the end of the stream. The caller must have
-    /// taken every whole frame.
+    /// taken every whole frame, unless fewer than [`MIN_READ`] bytes are buffered.
     ///
     /// Cancel safe: bytes that were read are in the buffer.
     pub(crate) async fn fill(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
@@ -198,7 +198,7 @@ fn copy_to_chunk(chunk: &mut BytesMut, frame: &[u8]) -> Bytes {
 }
 
 /// The limits of the memory for one read. A larger frame may need more.
-const MIN_READ: usize = 8 << 10;
+pub(crate) const MIN_READ: usize = 8 << 10;
 const MAX_READ: usize = 64 << 10;
 /// How far a read goes beyond a large frame. It shows the length of the next one, or that the socket is
 /// empty.

@@ -12,16 +12,16 @@ pub struct ServerConfig {
     /// replaced by [`Code::SYSTEM_ERROR`](crate::Code::SYSTEM_ERROR). Default 16 MiB for a frame and 1 MiB
     /// for its header.
     pub limits: FrameLimits,
-    /// Maximum requests in flight per connection. At the limit, or when those requests have 64 MiB, the
-    /// server reads only 64 KiB further, so that it notices a disconnect. Default 256.
+    /// Maximum requests in flight per connection. At the limit, the server stops reading once 8 KiB of
+    /// requests wait. It notices a disconnect behind them only when reading resumes. Default 256.
     pub max_in_flight: NonZeroUsize,
-    /// How long requests in flight may continue after the client has shut down its write side, or after the
-    /// server was closed. [`Duration::MAX`] means no limit. Default 5 s.
+    /// How long requests in flight may continue once the server is closed, or the client has shut down its
+    /// write side and is below `max_in_flight`. [`Duration::MAX`] means no limit. Default 5 s.
     pub max_drain: Duration,
     /// How long a connection may be idle: nothing is read or written, and no request is in flight. It is
-    /// closed after that. The limit also applies while the client reads none of its responses, and while the
-    /// server has stopped reading and no request ends. Brokers have the same limit. [`Duration::MAX`] means
-    /// no limit. Default 120 s.
+    /// closed after that. Brokers have the same limit. It also applies while the client reads none of its
+    /// responses, or has left at `max_in_flight` and no request completes. [`Duration::MAX`] means no limit.
+    /// Default 120 s.
     pub max_idle: Duration,
     /// The header encoding of responses. Default JSON.
     pub response_encoding: ResponseEncoding,
@@ -61,6 +61,3 @@ impl FromStr for ResponseEncoding {
         ParseSettingError::choose(text, &[("json", Self::Json), ("as-request", Self::AsRequest)])
     }
 }
-
-/// The limit on one connection's requests in flight, and separately on its waiting responses.
-pub(super) const MAX_CONNECTION_BYTES: usize = 64 << 20;

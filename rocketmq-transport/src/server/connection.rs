@@ -1,7 +1,7 @@
 //! The server's side of one client connection.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     future, io, mem,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -18,10 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     client_handle::ClientHandle,
-    config::{MAX_CONNECTION_BYTES, ResponseEncoding, ServerConfig},
+    config::{ResponseEncoding, ServerConfig},
     output_buffer::{OutputBuffer, failure},
     responder::{Responder, Responses},
-    response_gate::ResponseGate,
     shared::ServerShared,
 };
 use crate::{
@@ -34,7 +33,7 @@ use crate::{
         failure::{CloseCause, RetireReason},
     },
     io::{
-        read_buffer::ReadBuffer,
+        read_buffer::{MIN_READ, ReadBuffer},
         stream::{ReadHalf, Stream, WriteHalf},
     },
     runtime::panic::{UserCode, catch},
@@ -53,31 +52,19 @@ pub(crate) async fn serve_stream(
 
 /// The server's side of one client connection.
 ///
-/// A single task reads requests, starts their tasks and writes the responses. It starts no request while too
-/// many are in flight or too many bytes wait for the socket. It then reads only a little further, which
-/// applies backpressure to the client.
+/// A single task reads requests, starts their tasks and writes the responses. It stops reading while too many
+/// requests are in flight or too many bytes wait for the socket, which applies backpressure to the client.
 pub(super) struct ServerConnection<R: Responder> {
     input: ReadBuffer,
-    /// The requests that were read but could not start yet.
-    queued: VecDeque<Command>,
-    queued_bytes: usize,
     /// The tasks of the requests in flight.
     requests: JoinSet<Responses>,
-    in_flight: HashMap<Id, InFlight>,
-    in_flight_bytes: usize,
-    gate: Arc<ResponseGate>,
+    /// The responses that are due: requests in flight that are not one-way.
+    due: HashMap<Id, DueResponse>,
     output: OutputBuffer,
     drain: Option<Drain>,
     end_of_stream: CancellationToken,
     /// The last field, because fields are dropped in order and the requests must end first.
     open: OpenConnection<R>,
-}
-
-/// A request whose task has not been joined.
-struct InFlight {
-    frame_bytes: usize,
-    /// `None` for a one-way request.
-    due: Option<DueResponse>,
 }
 
 /// A response that is due, with the values that it copies from its request.
@@ -99,12 +86,8 @@ impl<R: Responder> ServerConnection<R> {
     pub(super) fn new(shared: ServerShared<R>, remote: SocketAddr) -> Self {
         Self {
             input: ReadBuffer::new(),
-            queued: VecDeque::new(),
-            queued_bytes: 0,
             requests: JoinSet::new(),
-            in_flight: HashMap::new(),
-            in_flight_bytes: 0,
-            gate: Arc::new(ResponseGate::new()),
+            due: HashMap::new(),
             output: OutputBuffer::default(),
             drain: None,
             end_of_stream: CancellationToken::new(),
@@ -148,7 +131,14 @@ impl<R: Responder> ServerConnection<R> {
         let mut is_quiet = false;
         let mut stalled_since = None;
         loop {
-            let can_read = self.start_requests().map_err(CloseCause::Malformed)? && self.drain.is_none();
+            let has_capacity = self.start_requests().map_err(CloseCause::Malformed)?;
+            let has_left = self.end_of_stream.is_cancelled();
+            if has_left && has_capacity && self.drain.is_none() {
+                // All requests have started. An earlier drain would drop those in the read buffer.
+                self.start_drain(CloseCause::EndOfStream);
+            }
+            // Only a read reveals a disconnect, so fill the read buffer even if no request can start.
+            let wants_input = has_capacity || self.input.as_ref().len() < MIN_READ;
             let is_idle = self.requests.is_empty() && !self.output.is_pending();
             let now = Instant::now();
             if let Some(drain) = self.drain.take_if(|drain| is_idle || drain.deadline.is_expired(now)) {
@@ -163,19 +153,17 @@ impl<R: Responder> ServerConnection<R> {
             let was_quiet = mem::take(&mut is_quiet);
             let deadline = match &self.drain {
                 Some(drain) => drain.deadline,
-                // A request in flight keeps the connection, unless a disconnect could hide behind unread
-                // requests.
-                None if self.output.is_pending() || (!is_idle && can_read) => RequestDeadline::never(),
+                // A request in flight keeps the connection open, unless the client has left.
+                None if self.output.is_pending() || (!is_idle && !has_left) => RequestDeadline::never(),
                 // The idle timeout runs in two parts: `QUIET`, after which memory is released, and then the
                 // rest. Any other event restarts it.
                 None if was_quiet => RequestDeadline::from(now, max_idle.saturating_sub(QUIET)),
                 None => RequestDeadline::from(now, max_idle.min(QUIET)),
             };
             tokio::select! {
-                read = self.input.fill(read), if can_read => {
+                read = self.input.fill(read), if wants_input && !has_left && self.drain.is_none() => {
                     if read.map_err(lost)? == 0 {
                         self.end_of_stream.cancel();
-                        self.start_drain(CloseCause::EndOfStream);
                     }
                 }
                 Some(result) = self.requests.join_next_with_id(), if !self.output.is_full() => {
@@ -189,12 +177,11 @@ impl<R: Responder> ServerConnection<R> {
                 () = reached(write_deadline) => return Err(CloseCause::WriteStalled { limit: max_idle }),
                 () = stop.cancelled(), if self.drain.is_none() => {
                     self.input.clear();
-                    self.queued.clear();
-                    self.queued_bytes = 0;
                     self.start_drain(CloseCause::Closed);
                 }
                 () = reached(deadline) => match &self.drain {
                     Some(_) => {}
+                    None if was_quiet && has_left => self.start_drain(CloseCause::EndOfStream),
                     None if was_quiet => self.start_drain(CloseCause::Retired(RetireReason::Idle)),
                     None => {
                         self.shrink();
@@ -205,21 +192,11 @@ impl<R: Responder> ServerConnection<R> {
         }
     }
 
-    /// Starts the requests that have arrived, as the limits allow. Returns whether more may be read.
+    /// Starts the complete requests in the read buffer, as the limits allow. Returns whether there is
+    /// capacity for more.
     fn start_requests(&mut self) -> Result<bool, FrameError> {
         let config = self.open.shared.config;
-        loop {
-            let has_capacity = self.requests.len() < config.max_in_flight.get()
-                && self.in_flight_bytes < MAX_CONNECTION_BYTES
-                && !self.output.is_full();
-            if has_capacity && let Some(request) = self.queued.pop_front() {
-                self.queued_bytes -= request.frame_len();
-                self.start(request);
-                continue;
-            }
-            if self.queued_bytes >= READ_AHEAD {
-                return Ok(false);
-            }
+        while self.requests.len() < config.max_in_flight.get() && !self.output.is_full() {
             let Some(command) = self.input.next(&config.limits)? else { return Ok(true) };
             if command.is_response() {
                 self.open.shared.counters.ignored.fetch_add(1, Relaxed);
@@ -227,31 +204,22 @@ impl<R: Responder> ServerConnection<R> {
                 let opaque = command.opaque().0;
                 tracing::debug!(remote = %self.open.remote, code, opaque, "ignored a response to no request");
             } else {
-                self.queued_bytes += command.frame_len();
-                self.queued.push_back(command);
+                self.start(command);
             }
         }
+        Ok(false)
     }
 
     fn start(&mut self, request: Command) {
         let due = DueResponse { opaque: request.opaque(), encoding: request.encoding() };
-        let in_flight =
-            InFlight { frame_bytes: request.frame_len(), due: (!request.is_oneway()).then_some(due) };
+        let expects_response = !request.is_oneway();
         let responder = Arc::clone(&self.open.shared.responder);
-        let gate = Arc::clone(&self.gate);
         let remote = self.open.remote;
         let prepared = responder.prepare(&request, remote);
-        let task =
-            self.requests.spawn(async move { gate.pass(responder.respond(request, remote, prepared)).await });
-        self.in_flight_bytes += in_flight.frame_bytes;
-        self.in_flight.insert(task.id(), in_flight);
-    }
-
-    /// Forgets the request of the task `id`, and returns its response if one is due.
-    fn finish(&mut self, id: Id) -> Option<DueResponse> {
-        let InFlight { frame_bytes, due } = self.in_flight.remove(&id)?;
-        self.in_flight_bytes -= frame_bytes;
-        due
+        let task = self.requests.spawn(async move { responder.respond(request, remote, prepared).await });
+        if expects_response {
+            self.due.insert(task.id(), due);
+        }
     }
 
     /// Adds the responses of `first`, and of all other requests that have ended, to the output.
@@ -266,13 +234,12 @@ impl<R: Responder> ServerConnection<R> {
     fn respond(&mut self, result: RequestResult) {
         match result {
             Ok((id, responses)) => {
-                self.gate.release(&responses);
-                if let Some(due) = self.finish(id) {
+                if let Some(due) = self.due.remove(&id) {
                     self.push(&responses, due);
                 }
             }
             Err(panicked) => {
-                let due = self.finish(panicked.id());
+                let due = self.due.remove(&panicked.id());
                 // The panic message may contain user data, so leave it to the panic hook.
                 let opaque = due.as_ref().map(|due| due.opaque.0);
                 tracing::error!(
@@ -314,8 +281,7 @@ impl<R: Responder> ServerConnection<R> {
     fn shrink(&mut self) {
         self.input.shrink();
         self.output = OutputBuffer::default();
-        self.queued.shrink_to_fit();
-        self.in_flight.shrink_to_fit();
+        self.due.shrink_to_fit();
     }
 
     fn start_drain(&mut self, cause: CloseCause) {
@@ -367,8 +333,6 @@ impl<R: Responder> Drop for OpenConnection<R> {
     }
 }
 
-/// How many bytes of requests are read while none can start. Only reading shows that a client has left.
-const READ_AHEAD: usize = 64 << 10;
 /// How long a connection is idle before its memory is released.
 const QUIET: Duration = Duration::from_millis(500);
 

@@ -16,7 +16,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Each request runs in its own task. Requests on one connection are handled concurrently, and each
     /// response is sent when it is ready, in no particular order. When the connection is lost, or
     /// [`max_drain`](crate::ServerConfig::max_drain) has passed, the future is dropped at its next await
-    /// point. The future is not polled while 64 MiB of responses wait for its client.
+    /// point.
     ///
     /// # Panics
     ///

@@ -43,13 +43,6 @@ pub(crate) struct Responses {
     pub(crate) opaque: Option<Opaque>,
 }
 
-impl Responses {
-    /// The memory that these responses hold, apart from their headers.
-    pub(super) fn body_bytes(&self) -> usize {
-        self.raw.len() + self.response.as_ref().map_or(0, |response| response.body.len())
-    }
-}
-
 impl From<Option<Response>> for Responses {
     fn from(response: Option<Response>) -> Self {
         Self { response, copies: 1, ..Self::default() }

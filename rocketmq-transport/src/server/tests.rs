@@ -163,7 +163,7 @@ fn oneway(opaque: i32, body: &'static str) -> Vec<u8> {
 
 /// A client over a pipe that holds `bytes`, and the cause for which the server closes the connection.
 fn in_memory(
-    handler: &Arc<ScriptedHandler>,
+    handler: &Arc<impl Handler>,
     config: ServerConfig,
     bytes: usize,
 ) -> (FrameClient<DuplexStream>, JoinHandle<CloseCause>) {

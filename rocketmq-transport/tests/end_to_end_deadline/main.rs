@@ -33,6 +33,7 @@ mod replacing;
 mod runtime_end;
 mod runtimes;
 mod silence;
+mod slow_handler;
 mod slow_reader;
 mod sockets;
 #[cfg(all(target_os = "linux", feature = "socks5"))]

@@ -146,7 +146,7 @@ async fn nothing_is_read_from_a_client_that_does_not_read() {
     let handler = ScriptedHandler::new();
     let (mut client, _served) = in_memory(&handler, ServerConfig::default(), PIPE);
     let reads_nothing = async {
-        for opaque in 0..4_000 {
+        for opaque in 0..2_000 {
             client.send(request(opaque, "large")).await;
         }
     };
