@@ -132,10 +132,11 @@ async fn a_slow_write_keeps_the_connection_while_its_caller_waits() {
     let _large = client.call(within(60 * SECOND).body(vec![1; 4096]));
     settle().await;
     for _ in 0..10 {
-        let error = client.call(within(ms(2_900))).fails().await;
-        assert!(matches!(error.kind(), TransportErrorKind::DeadlineExpired), "{error}");
+        let behind = client.call(within(ms(2_900)));
+        sleep(ms(2_899)).await;
         peer.read_bytes(1).await;
-        settle().await;
+        let error = behind.fails().await;
+        assert!(matches!(error.kind(), TransportErrorKind::DeadlineExpired), "{error}");
     }
     assert_eq!(network.dials(), 1);
 }
