@@ -332,6 +332,8 @@ impl Host {
         if self.cluster.brokers().backlogs.has_capacities() {
             // A broker keeps reading while requests are queued (`sendThreadPoolQueueCapacity`).
             config.max_in_flight = count(10_000);
+            // It also takes up the requests that it reads just before the end of the stream.
+            config.max_drain = MS;
         }
         config.version = self.cluster.brokers().version.unwrap_or(config.version);
         tokio::select! {

@@ -49,6 +49,15 @@ impl ResponseTime {
         self.awaiting_nanos.store(timing.awaiting_nanos, Relaxed);
     }
 
+    /// Records a written one-way request. Without responses, nothing else would lower the estimate after a
+    /// timeout.
+    pub(crate) fn record_write(&self, timing: Timing) {
+        // A small request says nothing about the time to write a larger one.
+        if timing.bytes >= self.bytes.load(Relaxed) {
+            self.writing_nanos.fetch_min(timing.writing_nanos, Relaxed);
+        }
+    }
+
     /// Records an attempt that reached its deadline. If responses become slower during an overload, every
     /// attempt ends that way, and no response would ever correct the estimate.
     pub(crate) fn record_timeout(&self, Timing { bytes, writing_nanos, awaiting_nanos }: Timing) {

@@ -80,7 +80,9 @@ impl<'s> BrokerWait<'s> {
             estimates.iter().for_each(|estimate| estimate.record_response(timing));
         } else {
             latency.record_no_answer(self.began, now);
-            if self.spec.deadline.is_expired(now) {
+            if exchange.outcome.is_ok() {
+                estimates.iter().for_each(|estimate| estimate.record_write(timing));
+            } else if self.spec.deadline.is_expired(now) {
                 estimates.iter().for_each(|estimate| estimate.record_timeout(timing));
             }
         }

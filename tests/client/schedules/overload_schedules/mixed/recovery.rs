@@ -155,6 +155,11 @@ fn bursts_of_oneway_sends_recover_from_a_suspension() {
     let mix =
         suspended(5 * SECOND, [Flow { method: Method::Oneway, body_bytes: 10_000, pace, ..Flow::small(MS) }]);
     check([None, Some(8)].map(|max_in_flight| Mix { max_in_flight, ..mix.clone() }));
+    let calls = simulate(&mix).calls;
+    assert!(
+        calls.iter().rev().take(100).all(|call| call.attempts().len() == 1),
+        "no send gives way any more"
+    );
 }
 
 #[test]
