@@ -136,7 +136,7 @@ impl ConsumerSettings {
             log: client.log.clone(),
             group: Arc::clone(&self.group),
             topic: Arc::clone(&self.topic),
-            brokers: queues.map(|queues| queues.iter().map(MessageQueue::shared_broker).cloned().collect()),
+            queues: queues.map(<[_]>::to_vec),
             wait_for_topic: self.wait_for_topic,
             is_optional: self.is_optional,
         }

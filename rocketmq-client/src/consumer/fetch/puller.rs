@@ -232,7 +232,7 @@ impl<'a> Puller<'a> {
             OffsetError::Route(_) => false,
             // A queue that the application chose is never removed, so a lasting absence is reported here.
             OffsetError::NoSuchQueue => {
-                self.queue.topic().monitor.settings.brokers.is_some() && self.pacer.has_lasting_failure()
+                self.queue.topic().monitor.settings.queues.is_some() && self.pacer.has_lasting_failure()
             }
             _ => true,
         };

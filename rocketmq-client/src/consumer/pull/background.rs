@@ -156,10 +156,6 @@ fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<Messa
     assigned.retain(|queue, assigned| {
         let stays = queues.contains(queue) || !brokers.contains(queue.broker());
         if !stays {
-            tracing::warn!(
-                event = "queue_removed", group = %assigned.fetcher.group, %queue,
-                "a queue was removed from the topic; its remaining messages will not be consumed"
-            );
             assigned.fetcher.update(|buffer| buffer.remove(assigned.id));
         }
         stays

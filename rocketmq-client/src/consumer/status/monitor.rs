@@ -32,6 +32,7 @@ use crate::{
     cluster::routes::{RouteError, RouteErrorKind},
     consumer::error::ReceiveError,
     error::operation::OperationError,
+    message::queue::MessageQueue,
     observe::{
         load::{Bottleneck, SharedLoad},
         log::FailureLogger,
@@ -49,6 +50,8 @@ pub(crate) struct Monitor {
     /// The index of the topic in [`MonitorState::topics`].
     topic: usize,
     route_history: Arc<Mutex<RouteHistory>>,
+    /// Each broker's number of read queues, from the last route that listed the broker.
+    read_queues: Arc<Mutex<BTreeMap<String, u32>>>,
 }
 
 /// The state shared by all of a consumer's topic monitors.
@@ -74,8 +77,8 @@ pub(crate) struct MonitorSettings {
     pub(crate) log: FailureLogger,
     pub(crate) group: Arc<str>,
     pub(crate) topic: Arc<str>,
-    /// The brokers that the application has chosen. `None` for all brokers of the topic.
-    pub(crate) brokers: Option<BTreeSet<Arc<str>>>,
+    /// The queues that the application has chosen. `None` for all queues of the topic.
+    pub(crate) queues: Option<Vec<MessageQueue>>,
     pub(crate) wait_for_topic: bool,
     /// Whether the consumer is ready without this topic.
     pub(crate) is_optional: bool,
@@ -138,7 +141,13 @@ impl ConsumerMonitor {
     pub(crate) fn topic(&self, settings: MonitorSettings) -> Monitor {
         let settings = Arc::new(settings);
         let route_history = Arc::new(Mutex::new(RouteHistory::Found));
-        Monitor { topic: self.add(&settings), settings, consumer: self.clone(), route_history }
+        Monitor {
+            topic: self.add(&settings),
+            settings,
+            consumer: self.clone(),
+            route_history,
+            read_queues: Arc::default(),
+        }
     }
 
     /// Adds the state of a topic, and returns its index.
@@ -209,10 +218,12 @@ impl Monitor {
 
     /// Records the brokers of `route`. Returns whether the topic can be read at each of these brokers.
     pub(crate) fn set_route(&self, route: &TopicRoute) -> bool {
+        self.log_removed_queues(route);
         let mut listed = BTreeMap::<Arc<str>, bool>::new();
         for queues in &route.queue_datas {
             let name = queues.broker_name.as_str();
-            if self.settings.brokers.as_ref().is_none_or(|chosen| chosen.contains(name)) {
+            if self.settings.queues.as_ref().is_none_or(|chosen| chosen.iter().any(|it| it.broker() == name))
+            {
                 *listed.entry(name.into()).or_default() |= queues.perm & TopicRoute::PERM_READ != 0;
             }
         }
@@ -222,6 +233,29 @@ impl Monitor {
         let is_readable = unreadable(&listed).next().is_none();
         self.update(|topic| topic.listed = listed);
         is_readable
+    }
+
+    /// Warns about each read queue that a broker in `route` no longer has. A broker that is missing from the
+    /// route may be restarting, so its queues are compared when it returns.
+    fn log_removed_queues(&self, route: &TopicRoute) {
+        let MonitorSettings { group, topic, queues: chosen, .. } = &*self.settings;
+        let mut counts = BTreeMap::<&str, u32>::new();
+        for queues in &route.queue_datas {
+            // A route can list a broker more than once.
+            let count = counts.entry(&queues.broker_name).or_default();
+            *count = u32::try_from(queues.read_queue_nums).unwrap_or(0).max(*count);
+        }
+        for (broker, count) in counts {
+            let before = self.read_queues.lock().insert(broker.to_owned(), count).unwrap_or(0);
+            for queue in (count..before).map(|id| MessageQueue::new(Arc::clone(topic), broker, id)) {
+                if chosen.as_ref().is_none_or(|chosen| chosen.contains(&queue)) {
+                    tracing::warn!(
+                        event = "queue_removed", %group, %queue,
+                        "a queue was removed from the topic; its remaining messages will not be consumed"
+                    );
+                }
+            }
+        }
     }
 
     /// Records that each queue of the route has its source.
@@ -597,7 +631,7 @@ impl SourceMonitor {
     /// Records that the broker's address has been missing from the route for `absence`.
     pub(crate) fn absent(&self, absence: Duration) {
         let Monitor { settings, consumer, topic, .. } = &self.monitor;
-        let is_expected = settings.brokers.is_some()
+        let is_expected = settings.queues.is_some()
             || consumer.state.borrow().topics[*topic].listed.contains_key(&self.broker);
         if is_expected || absence < MAX_ABSENCE {
             // The broker may be restarting, or getting a new master.
