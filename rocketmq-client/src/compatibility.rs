@@ -42,6 +42,12 @@ impl ServerVersion {
         }
     }
 
+    /// Whether every offset of a queue is known to have had a message. Version 5 introduced compacted and
+    /// static topics, whose offsets have gaps.
+    pub(crate) const fn has_contiguous_offsets(self) -> bool {
+        matches!(self.release(), Some(Release(..5, ..)))
+    }
+
     pub(crate) fn lacks(self, feature: &'static Feature) -> bool {
         self.require(feature).is_err()
     }

@@ -270,22 +270,27 @@ impl<'a> QueueOffsets<'a> {
     /// messages: an exponential search from `near`, then a binary search.
     fn stored_before(&self, time_ms: i64, near: i64) -> BoxFuture<'_, Result<Range<i64>, OperationError>> {
         boxed(async move {
+            let mut first = 0;
             let mut low = 0;
             let mut high = i64::MAX;
             let mut next = near;
             let mut step = 1_i64;
             loop {
                 let (stored_ms, queue) = self.store_time(TOOLS_GROUP, next).await?;
-                (low, high) = (low.max(queue.start), high.min(queue.end));
+                // Only some responses show that messages have expired.
+                first = queue.start.max(first);
+                (low, high) = (low.max(first), high.min(queue.end));
                 match stored_ms {
                     Some(stored_ms) if stored_ms < time_ms => {
                         (low, next) = (low.max(next.saturating_add(1)), next.saturating_add(step));
                     }
                     Some(_) => (high, next) = (high.min(next), next.saturating_sub(step)),
+                    // A response proves the expiry of only a limited number of messages, so more may follow.
+                    None if next < first => next = low.saturating_add(step - 1),
                     None => next = next.min(high.saturating_sub(1)).max(low),
                 }
                 if low >= high {
-                    return Ok(queue.start..low);
+                    return Ok(first..low);
                 }
                 if !(low..high).contains(&next) {
                     next = low.midpoint(high);
@@ -303,7 +308,8 @@ impl<'a> QueueOffsets<'a> {
         offset: i64,
     ) -> Result<(Option<i64>, Range<i64>), OperationError> {
         let pull = PullRequest::new(group.into(), self.topic.into(), self.broker, self.queue_id, offset);
-        let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
+        let (status, response) =
+            pull.read_response(&self.send(pull.request(Bytes::new())).await?.response)?;
         let queue = response.min_offset..response.max_offset;
         if !queue.contains(&offset) {
             return Ok((None, queue));

@@ -19,6 +19,7 @@
 //! decides. Both searches read messages with pulls, so they need no extra permission.
 
 use std::{
+    ops::Range,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -127,6 +128,18 @@ impl<'a> LossWatch<'a> {
         }
     }
 
+    /// Reports the expired messages among the `offsets` that `response` has passed over.
+    ///
+    /// The `invalid_offset` setting does not apply, because the broker has accepted the offset, and may even
+    /// have reported it as the queue's earliest.
+    pub(super) fn passed_over(&self, offsets: Range<i64>, response: &PullResponse) {
+        let end = offsets.end.min(response.min_offset);
+        // A static topic has unused offsets between its segments, and reports the start of a segment.
+        if offsets.start < end && response.offset_delta.is_none() {
+            self.report_deleted(offsets.start, end);
+        }
+    }
+
     /// Records that a request has failed, or that the broker has left the route.
     pub(super) fn lose_contact(&self) {
         self.known.lock().contact = None;
@@ -217,9 +230,13 @@ impl<'a> LossWatch<'a> {
     /// Skips to `next_offset`, because the broker has deleted the messages at `offset`.
     fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
         if self.queue.update(|state| state.cursor.begin_at(epoch, next_offset)) == Some(true) {
-            self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "deleted");
+            self.report_deleted(offset, next_offset);
         }
+    }
+
+    fn report_deleted(&self, offset: i64, next_offset: i64) {
+        self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
+        log_move(&self.queue.name, Some(offset), next_offset, "deleted");
     }
 
     /// Rewinds from `offset` to `next_offset`, or to the first unfinished message if that is earlier.

@@ -535,17 +535,19 @@ impl<'a> Puller<'a> {
         }
         self.pacer.record_success();
         let bounds = pulled.bounds;
-        let is_current = self.queue.update(|state| {
+        let resumes_at = bounds.map_or(pulled.next_offset, |(first, _)| first.offset);
+        let offset = self.queue.update(|state| {
             if state.activity.server.replace(target.peer.clone()).is_some_and(|last| last != target.peer) {
                 // A new master or a replica may lack the committed offset, so recommit it.
                 state.stored.repeat();
             }
-            let is_current = state.cursor.epoch() == target.epoch;
+            let offset = state.cursor.next_offset_in(target.epoch);
             state.add(target.epoch, pulled, Instant::now());
-            is_current
+            offset
         });
         // After a seek, these messages say nothing about the new position.
-        if is_current == Some(true) {
+        if let Some(offset) = offset.flatten() {
+            self.loss.passed_over(offset..resumes_at, response);
             self.loss.pulled(&target.peer, response, bounds, round_trip);
         }
     }

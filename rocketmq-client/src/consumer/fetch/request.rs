@@ -158,7 +158,7 @@ impl<'a> PullTarget<'a> {
         let offset = request.queue_offset;
         let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
         warn_if_queued(&self.queue.fetcher.client.log, &self.peer, &completed.clock);
-        let (status, response) = PullRequest::outcome(&completed.response)?;
+        let (status, response) = request.read_response(&completed.response)?;
         // A replica may lack messages that its master has, and then returns a next offset that skips them.
         let has_offset = (response.min_offset..=response.max_offset).contains(&offset);
         Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))

@@ -85,10 +85,10 @@ pub(super) async fn pull(
 ) -> Result<(PullStatus, PullResponse), OperationError> {
     let Fetcher { client, window, .. } = &*queue.fetcher;
     let on_late = |late| client.tasks.spawn(follow_late(late, Arc::downgrade(window), queue.id, asked));
-    let request = request.request(Bytes::new());
-    let completed = operation::call_keeping_late(&client.bulk, peer, request, options, on_late).await?;
+    let call = request.request(Bytes::new());
+    let completed = operation::call_keeping_late(&client.bulk, peer, call, options, on_late).await?;
     warn_if_queued(&client.log, peer, &completed.clock);
-    let (status, response) = PullRequest::outcome(&completed.response)?;
+    let (status, response) = request.read_response(&completed.response)?;
     if status == PullStatus::OffsetReset {
         follow_told(window, queue.id, asked, response.next_offset);
     }

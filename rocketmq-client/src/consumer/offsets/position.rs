@@ -26,6 +26,9 @@ pub enum QueuePosition {
 ///
 /// The offset is before the start of the queue if messages were deleted before they were received. It is past
 /// the end if the topic was recreated or the broker lost messages.
+///
+/// RocketMQ 4 still accepts the offsets of a queue whose messages have all expired. The consumer then resumes
+/// at the next stored message, whatever this setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum InvalidOffset {
     /// Resume at the first message that the consumer may not have received yet. This is the default.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use crate::{
+    compatibility::ServerVersion,
     error::operation::OperationError,
+    message::stored::RecordPosition,
     protocol::{
         code,
         operation::{self, DecodeHeader, Operation},
@@ -86,6 +88,21 @@ impl PullRequest<'_> {
         operation::read::<Self>(response)?
             .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })
     }
+
+    /// Like [`outcome`](Self::outcome), but also raises the [first offset](PullResponse::min_offset) if the
+    /// broker has passed over expired messages to return later ones.
+    pub(crate) fn read_response(&self, command: &Command) -> PullResult {
+        let (status, mut response) = Self::outcome(command)?;
+        // A gap before the first record proves an expiry only if nothing else can cause a gap.
+        if ServerVersion(command.version()).has_contiguous_offsets()
+            && self.subscription == "*"
+            && let Some(first) = RecordPosition::read(command.body())
+            && (self.queue_offset.saturating_add(1)..response.next_offset).contains(&first.queue_offset)
+        {
+            response.expired_before(first.queue_offset);
+        }
+        Ok((status, response))
+    }
 }
 
 impl DecodeHeader for PullRequest<'static> {
@@ -146,7 +163,12 @@ impl Operation for PullRequest<'_> {
             code::PULL_OFFSET_MOVED => PullStatus::OffsetInvalid,
             _ => return None,
         };
-        Some(PullResponse::decode(response).map(|offsets| (status, offsets)))
+        Some(PullResponse::decode(response).map(|mut offsets| {
+            if status == PullStatus::NoneMatches && response.remark().as_deref() == Some(EXPIRED) {
+                offsets.expired_before(offsets.next_offset);
+            }
+            (status, offsets)
+        }))
     }
 }
 
@@ -157,7 +179,7 @@ pub(crate) enum PullStatus {
     Found(Bytes),
     /// No message arrived while the broker held the request.
     NotFound,
-    /// None of the messages up to the next offset passes the filter.
+    /// None of the messages up to the next offset is still stored and passes the filter.
     NoneMatches,
     /// An operator has reset the group to the response's `next_offset`.
     OffsetReset,
@@ -172,13 +194,21 @@ pub(crate) struct PullResponse {
     pub(crate) suggested_broker: i64,
     /// The offset to continue at.
     pub(crate) next_offset: i64,
-    /// The offset of the first message.
+    /// The offset of the first message, or a lower bound. Version 4 does not update it when all messages of a
+    /// queue expire, so the client raises it as far as the response proves.
     pub(crate) min_offset: i64,
     /// The offset that the next message will have.
     pub(crate) max_offset: i64,
     /// For a static topic, the amount to add to the stored offsets to get logical offsets. Absent for other
     /// topics.
     pub(crate) offset_delta: Option<i64>,
+}
+
+impl PullResponse {
+    /// Records that the messages before `offset` have expired.
+    fn expired_before(&mut self, offset: i64) {
+        self.min_offset = self.min_offset.max(offset.min(self.max_offset));
+    }
 }
 
 impl DecodeHeader for PullResponse {
@@ -214,6 +244,8 @@ impl Header for PullResponse {
 
 /// The remark of a response after a reset of the group's offset (`GetMessageStatus`).
 pub(crate) const OFFSET_RESET: &str = "OFFSET_RESET";
+/// The remark of a response that has passed over up to 800 expired messages, and found no stored one.
+const EXPIRED: &str = "MESSAGE_WAS_REMOVING";
 /// The group of Apache's tools, which every broker has (`MixAll.TOOLS_CONSUMER_GROUP`).
 pub(crate) const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// The remark with which authorization refuses a pull of `%RETRY%X` by any group but `X`, since 5.5.1.
