@@ -1,5 +1,7 @@
 //! Behaviour shared by several kinds of consumer.
 
+#[cfg(feature = "slow")]
+mod expired_messages;
 mod failed_messages;
 mod lag;
 mod lost_messages;

@@ -15,6 +15,7 @@ mod optional_requests;
 mod ordered_batches;
 mod ordered_throughput;
 mod pipelining;
+mod possible_losses;
 mod proxy_drops;
 mod rate_and_concurrency;
 mod readiness;

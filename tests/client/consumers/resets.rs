@@ -12,7 +12,7 @@ use rocketmq_transport::{Command, test_support::LogSink};
 use tokio::time::sleep;
 
 use crate::support::{
-    group_brokers::OFFSET_AT_TIME,
+    group_brokers::{OFFSET_AT_TIME, VERSION_4_9_7},
     group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
     network::{COMMIT, MS, lock},
     scripted_pulls::receive,
@@ -223,7 +223,6 @@ async fn a_later_stored_offset_skips_nothing_and_gets_a_warning() {
 /// of them first.
 #[tokio::test(start_paused = true)]
 async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
-    const VERSION_4_9_7: i16 = 407;
     for is_stored_first in [true, false] {
         let cluster = cluster(90);
         sleep(SECOND).await;

@@ -169,3 +169,21 @@ async fn a_message_of_a_batch_whose_retry_is_rejected_becomes_a_dead_letter() {
     receive(&consumer).await.ack().await.unwrap();
     assert_eq!(consumer.shutdown(SECOND).await.dead_letters, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn batch_records_get_one_warning_and_an_error_for_each_message_that_is_not_copied() {
+    let log = LogSink::install();
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.peer("a:1", |request, number| match request.code().0 {
+        SEND => answer(14, "the disk is full"),
+        _ => confirm(request, number, once(Popped::batch(0, 3))),
+    });
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
+    receive(&consumer).await.ack().await.unwrap();
+    drop([receive(&consumer).await, receive(&consumer).await]);
+    sleep(200 * SECOND).await;
+    assert_eq!(log.with_event("batch_topic_with_pop").len(), 1);
+    let lost = log.with_event("batch_message_copy_failed");
+    assert_eq!(Vec::from_iter(lost.iter().map(|line| line.level)), [Level::ERROR; 2]);
+}

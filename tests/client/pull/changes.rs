@@ -313,18 +313,6 @@ async fn messages_that_are_dropped_without_an_ack_get_a_warning_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_is_removed_is_logged() {
-    let (log, network) = (LogSink::install(), Network::default());
-    let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, THREE_QUEUES));
-    serve(&network, "a:1", &Store::with(5, &[]));
-    let consumer = of_all_queues(&network);
-    drain(&consumer).await;
-    routes.set(Reply::Body(Duration::ZERO, ONE_BROKER));
-    drain(&consumer).await;
-    assert_eq!(log.with_event("queue_removed").len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn no_offset_passes_an_unreadable_message_before_it_is_reported() {
     let mut records = [(0, 0), (1, 1), (2, 0), (3, 0)]
         .map(|(offset, compressed)| record(offset, compressed, b"plain", "city\u{1}K_ln\u{2}"));

@@ -63,6 +63,7 @@ pub(crate) const END_TRANSACTION: i32 = 37;
 pub(crate) const SEND_REPLY: i32 = 325;
 const RESET: i32 = 220;
 
+pub(crate) const VERSION_4_9_7: i16 = 407;
 pub(crate) const VERSION_5_1_3: i16 = 439;
 
 /// The admin tools' group. Its pulls do not consume the modelled group's pending resets.
@@ -242,6 +243,8 @@ pub(crate) struct Queue {
     pub(crate) records: Vec<usize>,
     /// The offset of the first message that has not expired.
     pub(crate) first: usize,
+    /// Whether the queue still lists its expired messages, as in version 4 after all of them have expired.
+    pub(crate) reports_first_as_zero: bool,
     pub(crate) committed: Option<usize>,
     /// The committed offset that the master has on its disk.
     saved: Option<usize>,
@@ -382,6 +385,11 @@ impl Brokers {
             PULL if self.refuses_checks && is_check(request) => {
                 return status(2, "This consumer group is reading cold data. It has been flow control");
             }
+            POP if text(request, "order") == "true"
+                && !self.queues.contains_key(&queue_of(broker, request)) =>
+            {
+                return status(29, "queueId[] is illegal");
+            }
             HEARTBEAT => self.register(caller, request),
             UNREGISTER => self.unregister(caller, request),
             MEMBERS => return self.list_members(server, request),
@@ -430,6 +438,8 @@ impl Brokers {
                 return status(22, "not found");
             }
             (MAX_OFFSET, _) => queue.end(at_replica),
+            (MIN_OFFSET, _) if queue.reports_first_as_zero => 0,
+            (OFFSET_AT_TIME, _) if queue.reports_first_as_zero && queue.first == queue.records.len() => 0,
             (OFFSET_AT_TIME, _) => self.search(queue, at_replica, request),
             _ => queue.first,
         };
@@ -482,12 +492,17 @@ impl Brokers {
         let (offset, first, end) = (asked.max(0) as usize, queue.first(at_replica), queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
+        let min_offset = if queue.reports_first_as_zero { 0 } else { first };
+        // A pull passes over up to 800 expired messages that the queue still lists.
+        let is_expired = (min_offset..first).contains(&offset);
+        let offset = if is_expired { first.min(offset + 800) } else { offset };
         let (code, remark, mut next) = match reset {
             Some(reset) => (21, "OFFSET_RESET", reset),
+            None if is_expired && !(first..end).contains(&offset) => (20, "MESSAGE_WAS_REMOVING", offset),
             None if (queue.first..first).contains(&offset) => {
                 (20, "OFFSET_TOO_SMALL", if replicas_correct_offsets { first } else { offset })
             }
-            None if asked < first as i64 => (21, "OFFSET_TOO_SMALL", first),
+            None if asked < min_offset as i64 => (21, "OFFSET_TOO_SMALL", first),
             None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
             None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
             None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums"), &mut self.rng))),
@@ -513,7 +528,7 @@ impl Brokers {
         let fields = [
             ("suggestWhichBrokerId", usize::from(suggests_replicas && code == 0)),
             ("nextBeginOffset", next),
-            ("minOffset", first),
+            ("minOffset", min_offset),
             ("maxOffset", end),
             (if self.has_static_topics { "offsetDelta" } else { "topicSysFlag" }, 0),
         ];

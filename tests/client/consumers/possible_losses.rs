@@ -1,0 +1,230 @@
+//! The symptoms that "Possible losses" in `docs/reference/consumer.md` promises for expired messages, removed
+//! queues and skipped backlogs.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use rocketmq_client::{InvalidOffset, MessageFilter, MessageQueue, QueuePosition, TimeBoundary};
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::{sleep, timeout};
+
+use super::vocabulary::{Kind, Settings, ack_rest, test_for};
+use crate::support::{
+    group_brokers::{PullResponses, VERSION_4_9_7},
+    group_network::{Cluster, Fault, GROUP, Order, ack_all, member, started},
+    network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply},
+    scripted_pulls::{broker, pull},
+    values::{MINUTE, SECOND, queue},
+};
+
+/// The value of `field` in each line of `event`.
+fn values(log: &LogSink, event: &str, field: &str) -> Vec<String> {
+    log.with_event(event).iter().map(|line| line.fields[field].trim_matches('"').to_owned()).collect()
+}
+
+test_for!([group, pull, pop]:
+    each_removed_queue_is_logged_once,
+    a_missing_broker_is_no_removal_unless_it_returns_with_fewer_queues,
+);
+
+async fn each_removed_queue_is_logged_once<C: Kind>() {
+    for is_ordered in [false, true] {
+        let log = LogSink::install();
+        let cluster = Cluster::with(4, 1);
+        let consumer = C::at(&cluster, Settings { is_ordered, ..Settings::default() });
+        consumer.start().await.expect("a start");
+        assert_eq!(ack_rest(&consumer).await.len(), 4);
+        cluster.brokers().queues.retain(|queue, _| queue.id() < 2);
+        sleep(2 * MINUTE).await;
+        assert_eq!(values(&log, "queue_removed", "queue"), ["orders@a:2", "orders@a:3"]);
+        assert_eq!(values(&log, "queue_removed", "group"), [GROUP; 2]);
+    }
+}
+
+async fn a_missing_broker_is_no_removal_unless_it_returns_with_fewer_queues<C: Kind>() {
+    let log = LogSink::install();
+    let cluster = Cluster::with(2, 1);
+    cluster.fill(&MessageQueue::new("orders", "b", 0), 1);
+    let consumer = C::at(&cluster, Settings::default());
+    assert_eq!(ack_rest(&consumer).await.len(), 3);
+    cluster.brokers().broker_mut("a").is_unlisted = true;
+    sleep(2 * MINUTE).await;
+    assert!(log.with_event("queue_removed").is_empty());
+    cluster.brokers().queues.remove(&queue(1));
+    cluster.brokers().broker_mut("a").is_unlisted = false;
+    sleep(MINUTE).await;
+    assert_eq!(values(&log, "queue_removed", "queue"), ["orders@a:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pull_consumer_with_chosen_queues_logs_the_removal_of_only_those() {
+    let log = LogSink::install();
+    let cluster = Cluster::with(4, 0);
+    let builder = cluster.host().client().build().unwrap().pull_consumer(GROUP, "orders");
+    let consumer = builder.queues([queue(0), queue(3)]).build().unwrap();
+    consumer.start().await.unwrap();
+    cluster.brokers().queues.retain(|queue, _| queue.id() < 2);
+    sleep(MINUTE).await;
+    assert_eq!(values(&log, "queue_removed", "queue"), ["orders@a:3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_read_queue_of_a_broker_can_be_removed_but_a_lost_permission_removes_none() {
+    for (perm, queues, removed) in [(6, 0, 2), (2, 2, 0)] {
+        let log = LogSink::install();
+        let network = Network::default();
+        let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, ONE_BROKER));
+        broker(&network, "a:1", 0, |request, _| pull(request, 0, 0));
+        let consumer = network.client().pull_consumer(GROUP, "orders").build().unwrap();
+        consumer.start().await.unwrap();
+        let mut route: serde_json::Value = serde_json::from_str(ONE_BROKER).unwrap();
+        route["queueDatas"][0]["perm"] = perm.into();
+        route["queueDatas"][0]["readQueueNums"] = queues.into();
+        routes.set(Reply::Body(Duration::ZERO, route.to_string().leak()));
+        sleep(MINUTE).await;
+        assert_eq!(log.with_event("queue_removed").len(), removed);
+    }
+}
+
+/// A queue with `stored` messages after `expired` ones. The group has committed offset 4.
+fn after_expiry(version: Option<i16>, expired: usize, stored: usize) -> Cluster {
+    let cluster = Cluster::with(1, expired + stored);
+    let mut brokers = cluster.brokers();
+    brokers.version = version;
+    let queue = brokers.queue(&queue(0));
+    queue.first = expired;
+    queue.committed = Some(4);
+    queue.reports_first_as_zero = version == Some(VERSION_4_9_7);
+    drop(brokers);
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_messages_are_counted_whether_or_not_the_broker_moves_its_first_offset() {
+    for version in [None, Some(VERSION_4_9_7)] {
+        // An old broker needs 13 responses for the last case. A backoff between them would end `ack_all`.
+        for (expired, stored) in [(10, 0), (10, 3), (10_000, 3)] {
+            let log = LogSink::install();
+            let rest = Vec::from_iter(expired..expired + stored);
+            let expected = (expired as u64 - 4, 0, expired + stored);
+            for order in Order::ALL {
+                let cluster = after_expiry(version, expired, stored);
+                let consumer = started(order.of(cluster.distant_host().member())).await;
+                assert_eq!(ack_all(&consumer).await, rest);
+                let report = consumer.shutdown(SECOND).await;
+                assert_eq!((report.skipped, report.truncated, cluster.committed(0)), expected, "{version:?}");
+            }
+            let cluster = after_expiry(version, expired, stored);
+            let client = cluster.distant_host().client().build().unwrap();
+            let consumer = client.pull_consumer(GROUP, "orders").build().unwrap();
+            assert_eq!(ack_rest(&consumer).await, rest);
+            let report = consumer.shutdown(SECOND).await;
+            assert_eq!((report.skipped, report.truncated, cluster.committed(0)), expected, "{version:?}");
+            let causes = values(&log, "position_changed", "cause");
+            assert!(causes.len() >= 4 && causes.iter().all(|cause| cause == "deleted"), "{causes:?}");
+        }
+    }
+}
+
+test_for!([group, pull]: messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master);
+
+async fn messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master<C: Kind>() {
+    for replica_first in [8, 10] {
+        let cluster = after_expiry(Some(VERSION_4_9_7), 0, 10);
+        cluster.brokers().queue(&queue(0)).replica_first = Some(replica_first);
+        cluster.brokers().queue(&queue(0)).replica_committed = Some(4);
+        cluster.brokers().broker_mut("a").has_replica = true;
+        cluster.brokers().broker_mut("a").is_master_down = true;
+        let consumer = C::at(&cluster, Settings::default());
+        let mut received = ack_rest(&consumer).await;
+        cluster.brokers().broker_mut("a").is_master_down = false;
+        received.extend(ack_rest(&consumer).await);
+        assert_eq!(received, Vec::from_iter(4..10));
+    }
+}
+
+/// Version 5 has compacted topics, whose offsets have gaps even without a filter.
+#[tokio::test(start_paused = true)]
+async fn gaps_from_a_filter_or_from_compaction_are_not_expired_messages() {
+    for (version, filter) in [(Some(VERSION_4_9_7), "paid"), (None, "*")] {
+        let cluster = after_expiry(version, 0, 10);
+        cluster.brokers().responses = PullResponses::Filtered;
+        cluster.brokers().log.iter_mut().for_each(|record| record.tag = Some("paid".to_owned()));
+        let builder = cluster.host().client().build().unwrap().pull_consumer(GROUP, "orders");
+        let consumer = builder.filter(MessageFilter::TagExpression(filter.into())).build().unwrap();
+        assert_eq!(ack_rest(&consumer).await, [7, 8]);
+        assert_eq!(consumer.shutdown(SECOND).await.skipped, 0, "{filter}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_report_of_expired_messages_that_does_not_advance_is_no_loss() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    broker(&network, "a:1", 4, |request, _| match pull(request, 0, 10) {
+        Reply::Pulled(delay, _, _, mut pulled) => {
+            pulled.next = 4;
+            Reply::Pulled(delay, 20, "MESSAGE_WAS_REMOVING", pulled)
+        }
+        other => other,
+    });
+    let consumer = network.client().pull_consumer(GROUP, "orders").build().unwrap();
+    timeout(3 * SECOND, consumer.receive()).await.expect_err("no message");
+    let report = consumer.shutdown(SECOND).await;
+    assert_eq!((report.skipped, report.truncated), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_outdated_first_offset_of_an_old_broker_is_not_an_invalid_offset() {
+    for policy in [InvalidOffset::Fail, InvalidOffset::Latest] {
+        let client = after_expiry(Some(VERSION_4_9_7), 1_000, 2).host().client().build().unwrap();
+        let consumer = client.pull_consumer(GROUP, "orders").invalid_offset(policy).build().unwrap();
+        consumer.seek([queue(0)], QueuePosition::Earliest);
+        assert_eq!(ack_rest(&consumer).await, [1_000, 1_001], "{policy:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_by_time_passes_expired_messages_in_few_requests_and_without_a_warning() {
+    for (expired, stored) in [(10, 0), (10, 3), (50_000, 0), (50_000, 3)] {
+        let cluster = after_expiry(Some(VERSION_4_9_7), expired, stored);
+        for boundary in [TimeBoundary::Lower, TimeBoundary::Upper] {
+            let log = LogSink::install();
+            let host = cluster.host();
+            let found =
+                host.client().build().unwrap().offsets().at_time(UNIX_EPOCH, boundary, [queue(0)]).await;
+            assert!(log.with_event("time_search_inexact").is_empty());
+            assert_eq!(found.into_complete().unwrap()[0].1, expired as i64, "{stored}, {boundary:?}");
+            assert!(host.seen(PULL).len() <= 32);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_offsets_are_all_at_a_missing_broker_warns_of_the_backlog_that_it_skips() {
+    let log = LogSink::install();
+    let client = || {
+        let cluster = Cluster::with(1, 7);
+        let missing = MessageQueue::new("orders", "b", 0);
+        cluster.fill(&missing, 1);
+        cluster.brokers().queue(&missing).committed = Some(1);
+        cluster.brokers().broker_mut("b").is_unlisted = true;
+        cluster.brokers().queue(&queue(0)).is_on_disk = true;
+        cluster.host().client().build().unwrap()
+    };
+    assert!(ack_rest(&member(&client()).build().unwrap()).await.is_empty());
+    assert!(ack_rest(&client().pull_consumer(GROUP, "orders").build().unwrap()).await.is_empty());
+    assert!(ack_rest(&client().pop_consumer(GROUP, "orders").build().unwrap()).await.is_empty());
+    assert_eq!(values(&log, "start_skips_messages", "passed"), ["7"; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_pop_group_that_may_not_read_or_store_its_offsets_says_that_the_broker_decides() {
+    for code in [COMMITTED, COMMIT] {
+        let log = LogSink::install();
+        let host = Cluster::with(1, 3).host();
+        host.fail(code, Fault::Refuse(16, "User:alice has no permission"));
+        let consumer = host.client().build().unwrap().pop_consumer(GROUP, "orders").build().unwrap();
+        consumer.start().await.unwrap();
+        assert_eq!(log.with_message("the broker decides where new queues begin").len(), 1, "request {code}");
+    }
+}
