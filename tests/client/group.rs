@@ -4,6 +4,7 @@ mod broadcast;
 mod buffer;
 mod commits;
 mod failures;
+mod guides;
 mod handovers;
 mod lifecycle;
 mod optional_requests;

@@ -18,6 +18,9 @@ pub struct GroupOptions {
     pub retry_queues: u32,
     /// How many times a message is retried for consumers that have no limit of their own. Default 16, at most
     /// `i32::MAX`.
+    ///
+    /// This crate's consumers ignore it. Set their
+    /// [`max_attempts`](crate::GroupConsumerBuilder::max_attempts) instead.
     pub max_retries: u32,
 }
 
@@ -52,7 +55,7 @@ pub struct GroupChange {
     pub is_ordered: Option<bool>,
     /// The number of queues of the retry topic.
     pub retry_queues: Option<u32>,
-    /// How many times a message is retried for consumers that have no limit of their own.
+    /// See [`GroupOptions::max_retries`], which this crate's consumers ignore.
     pub max_retries: Option<u32>,
 }
 

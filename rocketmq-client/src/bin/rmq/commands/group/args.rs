@@ -115,8 +115,8 @@ pub(crate) struct ListGroupsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateGroupArgs {
-    /// Maximum retries per message, for consumers that set no limit themselves. The default does not apply to
-    /// --update
+    /// Maximum retries per message, for consumers that set no limit themselves. This client's consumers
+    /// ignore it: set their max_attempts instead. The default does not apply to --update
     #[arg(long, value_name = "N", default_value = "16", default_value_if("update", "true", None))]
     #[arg(value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
     pub(crate) max_retries: Option<u32>,
