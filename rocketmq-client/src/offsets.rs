@@ -322,6 +322,7 @@ impl Offsets {
         value: impl Fn(Option<i64>) -> T,
     ) -> OffsetResults<T> {
         let name = operation.name();
+        let group = operation.group().or(self.group.as_ref()).cloned();
         let queues: DistinctQueues = queues.into_iter().collect();
         let outcomes = run(
             &self.client,
@@ -345,7 +346,7 @@ impl Offsets {
         let is_reset = self.group.is_some()
             && results.iter().filter_map(|(_, result)| result.err()).all(OffsetError::is_ignored_commit);
         if !is_reset {
-            results.log(name, is_logged);
+            results.log(name, group.as_deref(), is_logged);
         }
         results
     }

@@ -29,9 +29,14 @@ pub(crate) struct LogCall {
 
 /// Returns the log calls of the workspace at `root`, which may be an earlier release.
 pub(crate) fn scan(root: &Path) -> Result<Sources> {
+    scan_folders(root, &["rocketmq-client/src", "rocketmq-transport/src"])
+}
+
+/// Returns the log calls in some `folders` of the workspace at `root`.
+pub(crate) fn scan_folders(root: &Path, folders: &[&str]) -> Result<Sources> {
     let mut scanner = Scanner::default();
-    for package in ["rocketmq-client", "rocketmq-transport"] {
-        scanner.visit_path(&root.join(package).join("src"))?;
+    for folder in folders {
+        scanner.visit_path(&root.join(folder))?;
     }
     let Scanner { mut calls, events, message_log_calls, message_log_texts } = scanner;
     for LogCall { level, fields, .. } in message_log_calls {

@@ -20,3 +20,12 @@ fn each_warning_has_an_event_and_each_event_is_logged() {
     let unmatched = Vec::from_iter(known.symmetric_difference(&sources.events));
     assert!(unmatched.is_empty(), "only in the log calls, or only in explain/events.rs: {unmatched:?}");
 }
+
+#[test]
+fn each_line_about_a_consumer_names_its_group() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut calls = log_calls::scan_folders(&root, &["rocketmq-client/src/consumer"]).unwrap().calls;
+    assert!(!calls.is_empty());
+    calls.retain(|call| call.level != "debug" && !call.fields.iter().any(|field| field == "group"));
+    assert!(calls.is_empty(), "{calls:?}");
+}

@@ -27,11 +27,11 @@ pub(super) fn options_with(suspend: Duration) -> CallOptions {
 
 /// Warns if a fetch request to `peer` has waited for admission. Idle long polls keep their permits for many
 /// seconds, so the queues then take turns, however busy they are.
-pub(super) fn warn_if_queued(log: &FailureLogger, peer: &Peer, clock: &StageClock) {
+pub(super) fn warn_if_queued(log: &FailureLogger, group: &str, peer: &Peer, clock: &StageClock) {
     let waited = clock.spent(Stage::Admission).unwrap_or_default();
     if waited >= MAX_ADMISSION_WAIT && log.is_due(&format!("admission {peer}")) {
         tracing::warn!(
-            event = "long_polls_queued", %peer, waited_ms = waited.as_millis(),
+            event = "long_polls_queued", group, %peer, waited_ms = waited.as_millis(),
             "requests for messages wait for admission: raise long_poll_limit, peer_limit and client_limit \
              above the number of queues"
         );

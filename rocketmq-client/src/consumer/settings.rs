@@ -181,10 +181,10 @@ impl fmt::Debug for ConsumerSettings {
 
 /// Runs the application callback named `setting`. A panic is caught and logged, so that it cannot kill a
 /// consumer task.
-pub(super) fn guarded<T>(setting: &str, call: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn guarded<T>(group: &str, setting: &str, call: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(call))
         .inspect_err(|_| {
-            tracing::error!(event = "callback_panicked", setting, "an application callback panicked")
+            tracing::error!(event = "callback_panicked", group, setting, "an application callback panicked")
         })
         .ok()
 }

@@ -4,7 +4,7 @@ pub(crate) mod replies;
 pub(crate) mod transaction_checks;
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
+use rocketmq_transport::{Code, Command, Excerpt, Handling, Peer, PeerRequestHandler, Response};
 
 use self::{replies::PendingReplies, transaction_checks::TransactionCheckers};
 use super::registration::{OtherMembers, group_members::GroupMembers, subscriptions::Subscriptions};
@@ -65,8 +65,11 @@ impl PeerRequestHandler for BrokerRequests {
                 code::RESET_CONSUMER_CLIENT_OFFSET => match ResetOffsets::decode(&request) {
                     Some(reset) => self.subscriptions.reset(&reset, &self.namespace),
                     None => {
+                        let group: Option<String> = request.require("group").ok();
+                        let group = group.as_deref().and_then(|group| self.namespace.strip(group));
                         tracing::warn!(
                             event = "reset_request_malformed", peer = %broker,
+                            group = group.as_deref().map(Excerpt::name).map(tracing::field::display),
                             "a broker sent a malformed offset reset; it was ignored"
                         )
                     }
@@ -82,7 +85,7 @@ impl PeerRequestHandler for BrokerRequests {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use rocketmq_transport::{EncodeOptions, FrameLimits, Opaque, Request, decode_frame};
+    use rocketmq_transport::{EncodeOptions, Excerpt, FrameLimits, Opaque, Request, decode_frame};
 
     use super::*;
 

@@ -49,6 +49,16 @@ impl OffsetOperation {
         !matches!(self, Self::Commit { .. })
     }
 
+    /// The consumer group that the operation concerns, if any.
+    pub(super) const fn group(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Earliest | Self::Latest | Self::AtTime { .. } => None,
+            Self::EndBefore { group, .. } | Self::Committed { group, .. } | Self::Commit { group, .. } => {
+                Some(group)
+            }
+        }
+    }
+
     /// The name in log lines.
     pub(super) const fn name(&self) -> &'static str {
         match self {

@@ -41,10 +41,10 @@ impl<T> OffsetResults<T> {
 
     /// Logs one line if some queues have failed and `is_logged` returns true for the first failed queue's
     /// broker.
-    pub(super) fn log(&self, operation: &'static str, is_logged: impl Fn(&str) -> bool) {
+    pub(super) fn log(&self, operation: &'static str, group: Option<&str>, is_logged: impl Fn(&str) -> bool) {
         let Some(failures) = &self.failures else { return };
         if failures.0.sample.first().is_none_or(|(queue, _)| is_logged(queue.broker())) {
-            failures.log(operation);
+            failures.log(operation, group);
         }
     }
 
@@ -158,12 +158,13 @@ impl OffsetsError {
         self.0.failed
     }
 
-    fn log(&self, operation: &'static str) {
+    fn log(&self, operation: &'static str, group: Option<&str>) {
         let Summary { queues, not_started, queued, reading, failed, route, elapsed, timeout, .. } = &*self.0;
         let ms = |duration: &Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         tracing::warn!(
-            target: "rocketmq::request", event = "offset_requests_failed", operation, queues, not_started,
-            queued, reading, failed, budget_ms = ms(timeout), elapsed_ms = ms(elapsed), route_ms = ms(route),
+            target: "rocketmq::request", event = "offset_requests_failed", group, operation, queues,
+            not_started, queued, reading, failed, budget_ms = ms(timeout), elapsed_ms = ms(elapsed),
+            route_ms = ms(route),
             "offsets failed: {self}"
         );
     }

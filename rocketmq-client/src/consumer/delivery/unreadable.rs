@@ -25,6 +25,9 @@ pub(crate) fn report(
     if let Some(hook) = &settings.on_unreadable
         && catch_unwind(AssertUnwindSafe(|| hook(error))).is_err()
     {
-        tracing::error!(event = "on_unreadable_panicked", %error, "the on_unreadable callback panicked");
+        tracing::error!(
+            event = "on_unreadable_panicked", group = %settings.group, %error,
+            "the on_unreadable callback panicked"
+        );
     }
 }

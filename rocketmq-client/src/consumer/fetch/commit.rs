@@ -222,7 +222,7 @@ async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
     let scope = if scope == Scope::Regular && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let written = fetcher.store.write(commit.offsets()).await;
-    let is_complete = !written.iter().any(|it| matches!(it, Written::Failed(_))) && !commit.is_postponed;
+    let is_complete = !written.iter().any(|it| matches!(it, Written::Failed(..))) && !commit.is_postponed;
     commit.end(written).await;
     is_complete
 }
@@ -298,8 +298,9 @@ impl Commit {
                     state.stored.watch(Instant::now());
                     ignored.push(queue.clone());
                 }
-                Written::Failed(certainty) => {
+                Written::Failed(certainty, error) => {
                     state.stored.fail(certainty);
+                    state.stored.record_error(error);
                     if state.phase() >= Phase::Released && state.offset() != Some(*offset) {
                         // This commit started before the release, so it did not carry the final offset.
                         state.stored.allow_attempt();

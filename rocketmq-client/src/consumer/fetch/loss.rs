@@ -215,7 +215,13 @@ impl<'a> LossWatch<'a> {
             _ if offset < earliest => earliest,
             (_, Some(last)) => first_new(earliest..latest, read, |it| it.stored_at > last.stored_at).await?,
             (_, None) => {
-                let master = Master::ask(&queue.fetcher.client, &target.peer, &queue.name, Instant::now());
+                let master = Master::ask(
+                    &queue.fetcher.client,
+                    &queue.fetcher.group,
+                    &target.peer,
+                    &queue.name,
+                    Instant::now(),
+                );
                 first_after_outage(offset, earliest..latest, master, read).await?
             }
         };
@@ -236,7 +242,7 @@ impl<'a> LossWatch<'a> {
 
     fn report_deleted(&self, offset: i64, next_offset: i64) {
         self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
-        log_move(&self.queue.name, Some(offset), next_offset, "deleted");
+        log_move(&self.queue.fetcher.group, &self.queue.name, Some(offset), next_offset, "deleted");
     }
 
     /// Rewinds from `offset` to `next_offset`, or to the first unfinished message if that is earlier.
@@ -257,7 +263,7 @@ impl<'a> LossWatch<'a> {
         };
         if let Some(next_offset) = self.queue.update(rewind).flatten() {
             self.queue.fetcher.truncated.fetch_add(1, Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "truncated");
+            log_move(&self.queue.fetcher.group, &self.queue.name, Some(offset), next_offset, "truncated");
         }
     }
 }

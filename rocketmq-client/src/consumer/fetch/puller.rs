@@ -252,7 +252,7 @@ impl<'a> Puller<'a> {
             && stored != offset
         {
             // Tell operators why resetting the group's offset has no effect.
-            log_move(&queue.name, Some(stored), offset, "chosen");
+            log_move(&queue.fetcher.group, &queue.name, Some(stored), offset, "chosen");
         }
         if self.filter == FilterState::Unchecked {
             return boxed(self.check_filter()).await;

@@ -40,7 +40,9 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
     });
     if queue.fetcher.settings.is_ordered() {
         let keyed = |entry: BufferEntry| match entry.content {
-            EntryContent::Message(message) => queue.fetcher.settings.order.entry(message),
+            EntryContent::Message(message) => {
+                queue.fetcher.settings.order.entry(&queue.fetcher.group, message)
+            }
             EntryContent::Unreadable(_) | EntryContent::Failure(_) => entry,
         };
         entries = entries.into_iter().map(keyed).collect();

@@ -157,7 +157,12 @@ impl<'a> PullTarget<'a> {
         let transport = &self.queue.fetcher.client.bulk;
         let offset = request.queue_offset;
         let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
-        warn_if_queued(&self.queue.fetcher.client.log, &self.peer, &completed.clock);
+        warn_if_queued(
+            &self.queue.fetcher.client.log,
+            &self.queue.fetcher.group,
+            &self.peer,
+            &completed.clock,
+        );
         let (status, response) = request.read_response(&completed.response)?;
         // A replica may lack messages that its master has, and then returns a next offset that skips them.
         let has_offset = (response.min_offset..=response.max_offset).contains(&offset);

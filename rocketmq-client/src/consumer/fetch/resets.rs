@@ -40,6 +40,7 @@ use crate::{
     },
     error::operation::OperationError,
     message::queue::MessageQueue,
+    offsets::OffsetError,
     protocol::{
         consume::pull::{PullRequest, PullResponse, PullStatus},
         offsets::committed_offset::Uncommitted,
@@ -69,7 +70,7 @@ pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: 
         Some(offset)
     });
     if let Some(offset) = moved_from {
-        log_move(&name, offset, next_offset, "reset");
+        log_move(&fetcher.group, &name, offset, next_offset, "reset");
     }
 }
 
@@ -83,29 +84,37 @@ pub(super) async fn pull(
     request: PullRequest<'_>,
     options: CallOptions,
 ) -> Result<(PullStatus, PullResponse), OperationError> {
-    let Fetcher { client, window, .. } = &*queue.fetcher;
-    let on_late = |late| client.tasks.spawn(follow_late(late, Arc::downgrade(window), queue.id, asked));
+    let Fetcher { client, group, window, .. } = &*queue.fetcher;
+    let on_late = |late| {
+        client.tasks.spawn(follow_late(late, Arc::clone(group), Arc::downgrade(window), queue.id, asked))
+    };
     let call = request.request(Bytes::new());
     let completed = operation::call_keeping_late(&client.bulk, peer, call, options, on_late).await?;
-    warn_if_queued(&client.log, peer, &completed.clock);
+    warn_if_queued(&client.log, group, peer, &completed.clock);
     let (status, response) = request.read_response(&completed.response)?;
     if status == PullStatus::OffsetReset {
-        follow_told(window, queue.id, asked, response.next_offset);
+        follow_told(group, window, queue.id, asked, response.next_offset);
     }
     Ok((status, response))
 }
 
 /// Applies a reset from a late response. The weak reference avoids keeping a dropped consumer's buffer alive.
-async fn follow_late(late: LateAnswer, window: Weak<Window<Buffer>>, id: QueueId, asked: Epoch) {
+async fn follow_late(
+    late: LateAnswer,
+    group: Arc<str>,
+    window: Weak<Window<Buffer>>,
+    id: QueueId,
+    asked: Epoch,
+) {
     if let Some(response) = late.wait().await
         && let Ok((PullStatus::OffsetReset, reset)) = PullRequest::outcome(&response)
         && let Some(window) = window.upgrade()
     {
-        follow_told(&window, id, asked, reset.next_offset);
+        follow_told(&group, &window, id, asked, reset.next_offset);
     }
 }
 
-fn follow_told(window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: i64) {
+fn follow_told(group: &str, window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: i64) {
     let reset = |queue: &mut QueueState| {
         let offset = queue.offset();
         if queue.reset(asked, next_offset, Instant::now()) {
@@ -115,7 +124,7 @@ fn follow_told(window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: 
         }
     };
     if let Some((name, offset)) = window.apply(|buffer| buffer.update(id, reset)).flatten() {
-        log_move(&name, offset, next_offset, "reset");
+        log_move(group, &name, offset, next_offset, "reset");
     }
 }
 
@@ -173,12 +182,21 @@ pub(super) const fn needs_check_before_commit(queue: &QueueState) -> bool {
 pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
     boxed(async move {
         let Some(store) = queues.first().map(|queue| Arc::clone(&queue.fetcher.store)) else { return };
-        queues.retain(|queue| store.file.is_none() && !store.lacks_master(&queue.name));
+        queues.retain(|queue| {
+            if store.lacks_master(&queue.name) {
+                queue.update(|state| state.stored.record_error(OffsetError::NoSuchBroker.to_string().into()));
+                return false;
+            }
+            store.file.is_none()
+        });
         let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(|state| state.cursor.seek_epoch())));
         let at = Instant::now();
         let offsets =
             store.read(Uncommitted::NotFound, queues.iter().map(|queue| queue.name.clone()).collect()).await;
         let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
+            if let Err(error) = &offset {
+                queue.update(|state| state.stored.record_error(error.to_string().into()));
+            }
             if offset.as_ref().is_err_and(|error| error.certainty() == Certainty::NotSent) {
                 // The broker was not reached, so commits keep waiting.
                 return None;
@@ -263,9 +281,9 @@ impl Reading<'_> {
         };
         match (verdict, doubted) {
             (Verdict::Agreed, _) => {}
-            (Verdict::Rewind, _) => log_move(name, Some(position), stored, "stored"),
-            (Verdict::CatchUp, _) => log_move(name, Some(position), stored, "master"),
-            (Verdict::Overtaken, _) => log_move(name, Some(position), stored, "overtaken"),
+            (Verdict::Rewind, _) => log_move(group, name, Some(position), stored, "stored"),
+            (Verdict::CatchUp, _) => log_move(group, name, Some(position), stored, "master"),
+            (Verdict::Overtaken, _) => log_move(group, name, Some(position), stored, "overtaken"),
             (Verdict::IgnoreEarlier | Verdict::IgnoreLater, _) if !is_due() => {}
             (Verdict::IgnoreEarlier, Some(confirmed)) if stored < confirmed => tracing::warn!(
                 event = "committed_offset_reverted", %group, queue = %name, offset = stored, confirmed,

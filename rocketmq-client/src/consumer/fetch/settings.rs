@@ -157,7 +157,7 @@ impl Order {
 
     /// Builds an ordered consumer's buffer entry for `message`. A hash collision between keys only reduces
     /// concurrency.
-    pub(super) fn entry(&self, message: BufferedMessage) -> BufferEntry {
+    pub(super) fn entry(&self, group: &str, message: BufferedMessage) -> BufferEntry {
         // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();
         let key = match self {
@@ -167,7 +167,7 @@ impl Order {
                 .clone()
                 .unpack()
                 .ok()
-                .and_then(|message| guarded("ordered_by", || key(&message)))
+                .and_then(|message| guarded(group, "ordered_by", || key(&message)))
                 .unwrap_or(0),
         };
         BufferEntry::new(BufferedMessage::Packed(message), Some(key))

@@ -116,6 +116,7 @@ pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -
 /// Returns the queues assigned to `member`, or `None` if the strategy panicked. The strategy sees topic names
 /// with their `namespace`.
 pub(super) fn share(
+    group: &str,
     strategy: &dyn AllocationStrategy,
     namespace: &Namespace,
     member: &str,
@@ -128,7 +129,7 @@ pub(super) fn share(
         MessageQueue::new(Arc::clone(&topic), Arc::clone(queue.shared_broker()), queue.id())
     };
     let qualified: Vec<_> = queues.iter().map(qualify).collect();
-    let own = guarded("strategy", || strategy.allocate(member, members, &qualified))?
+    let own = guarded(group, "strategy", || strategy.allocate(member, members, &qualified))?
         .into_iter()
         .collect::<BTreeSet<_>>();
     Some(

@@ -186,9 +186,13 @@ impl BrokerAssignment {
         let now = Instant::now();
         let mut revoked = Vec::new();
         let mut uncommitted = 0;
+        let mut first_error = None;
         self.owned.retain(|queue, owned| {
             let Some(removed) = owned.remove_if_over(now) else { return true };
-            uncommitted += usize::from(removed.lacks_commit);
+            if removed.lacks_commit {
+                uncommitted += 1;
+                first_error = first_error.take().or(removed.commit_error);
+            }
             // Let the lock expire, so that the next owner does not start while this ordered message is
             // still being processed.
             let keeps_lock = member.needs_locks() && removed.has_running_message;
@@ -208,6 +212,7 @@ impl BrokerAssignment {
             let broker = Excerpt::name(&self.broker);
             tracing::warn!(
                 event = "final_commit_failed", %group, %broker, queues = uncommitted,
+                error = first_error.map(tracing::field::display),
                 "queues were released without their final offset commit; messages will be redelivered"
             );
         }
@@ -382,7 +387,7 @@ impl BrokerAssignment {
         if !queues.is_empty() {
             tracing::debug!(group = %self.member.group, event, ?queues, "the assignment of a member has changed");
             if let Some(hook) = hook {
-                guarded(event, || hook(queues));
+                guarded(&self.member.group, event, || hook(queues));
             }
         }
     }

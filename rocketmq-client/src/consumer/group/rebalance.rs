@@ -420,6 +420,7 @@ impl TopicView {
             self.queues.iter().cloned().collect()
         } else {
             share(
+                &member.group,
                 &*member.settings.strategy,
                 member.client.routes.namespace(),
                 &member.id,

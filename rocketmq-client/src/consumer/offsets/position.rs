@@ -79,10 +79,17 @@ pub(crate) fn log_leftovers(
     );
 }
 
-/// Logs that `queue` continues at `next_offset` instead of `offset`.
-pub(crate) fn log_move(queue: &MessageQueue, offset: Option<i64>, next_offset: i64, cause: &str) {
+/// Logs that `queue` continues at `next_offset` instead of `offset`. Each `cause` has its own advice in
+/// `explain/events.rs`.
+pub(crate) fn log_move(
+    group: &str,
+    queue: &MessageQueue,
+    offset: Option<i64>,
+    next_offset: i64,
+    cause: &str,
+) {
     tracing::warn!(
-        event = "position_changed", %queue, offset, next_offset, cause,
+        event = "position_changed", %group, %queue, offset, next_offset, cause,
         "a consumer continues at another offset of a queue"
     );
 }

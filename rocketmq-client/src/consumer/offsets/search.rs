@@ -69,6 +69,7 @@ impl Master {
     /// A request without a response is retried until [`MAX_MASTER_WAIT`] after `since`.
     pub(crate) async fn ask(
         client: &ClientCore,
+        group: &str,
         peer: &Peer,
         queue: &MessageQueue,
         since: Instant,
@@ -85,7 +86,7 @@ impl Master {
         if booted.is_none() && client.log.is_first_of("boot time", queue.broker()) {
             let error = info.err().map(tracing::field::display);
             tracing::warn!(
-                event = "broker_boot_time_unknown", %queue, error,
+                event = "broker_boot_time_unknown", group, %queue, error,
                 "the broker does not tell when it was started: if a queue loses messages, the whole queue \
                  may be redelivered"
             );

@@ -32,13 +32,13 @@ pub(crate) struct OffsetStore {
 }
 
 /// The outcome of writing one offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Stored,
     /// The broker ignored the commit, because it has not yet reported a pending reset to a pull.
     Ignored,
-    /// The write failed. The certainty says whether the broker may have stored the offset anyway.
-    Failed(Certainty),
+    /// The write failed with this error. The certainty says whether the offset may be stored anyway.
+    Failed(Certainty, Arc<str>),
 }
 
 impl Written {
@@ -46,7 +46,7 @@ impl Written {
         match result {
             Ok(()) => Self::Stored,
             Err(error) if error.is_ignored_commit() => Self::Ignored,
-            Err(error) => Self::Failed(error.certainty()),
+            Err(error) => Self::Failed(error.certainty(), error.to_string().into()),
         }
     }
 }
@@ -139,7 +139,7 @@ impl OffsetStore {
                              restart"
                         );
                     }
-                    Written::Failed(Certainty::Unknown)
+                    Written::Failed(Certainty::Unknown, format!("offsets file: {error}").into())
                 }
             };
             vec![written; count]

@@ -175,7 +175,7 @@ impl Buffered for LeaseBuffer {
 impl Window<LeaseBuffer> {
     /// Waits for the next message with enough invisible time left. Cancel safe: a message is either returned
     /// or stays in the buffer.
-    pub(super) async fn next(&self) -> Result<Leased, ReceiveError> {
+    pub(super) async fn next(&self, group: &str) -> Result<Leased, ReceiveError> {
         let mut is_adapted = false;
         loop {
             let arrived = self.arrived();
@@ -183,6 +183,7 @@ impl Window<LeaseBuffer> {
             if expired > 0 {
                 tracing::warn!(
                     event = "buffered_messages_expired",
+                    group,
                     messages = expired,
                     "the invisible time of buffered messages expired; the broker will redeliver them"
                 );

@@ -160,7 +160,7 @@ impl Poller {
             );
             let Completed { response, clock, .. } =
                 call.await.inspect_err(|error| batch_size.reduce(error))?;
-            warn_if_queued(&self.monitor.settings.log, peer, &clock);
+            warn_if_queued(&self.monitor.settings.log, &self.settler.group, peer, &clock);
             let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
             self.adapt_acks(poll, ServerVersion(response.version()));
             batch_size.adapt(&response.body_bytes());
@@ -341,6 +341,7 @@ impl Poller {
             {
                 let messages = poller.read(&popped, &source, &peer, None);
                 tracing::info!(
+                    group = &*poller.settler.group,
                     broker = &*source.broker,
                     messages = messages.len(),
                     "late messages are returned"

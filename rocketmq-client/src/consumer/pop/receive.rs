@@ -61,7 +61,7 @@ impl PopShared {
         let _waiting = (self.order == DeliveryOrder::PerQueue).then(|| WaitingReceiver::new(poller));
         let next = async {
             poller.settler.state.background_acks.until(BackgroundAcks::has_room).await;
-            poller.window.next().await
+            poller.window.next(&poller.settler.group).await
         };
         tokio::select! {
             biased;

@@ -203,7 +203,10 @@ impl BrokerStarts {
                 "the broker decides where new queues begin"
             );
         } else {
-            tracing::info!(broker, %error, "the broker decides where new queues begin");
+            tracing::info!(
+                group = &*self.settler.group, broker, %error,
+                "the broker decides where new queues begin"
+            );
         }
         Ok(StartPosition::Latest)
     }

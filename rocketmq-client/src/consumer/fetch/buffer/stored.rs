@@ -6,7 +6,7 @@
 //! A broker reports an offset reset to only one pull. While it may still hold an orphaned pull, whose
 //! response nobody reads, the queue is *watched*: its stored offset is read periodically and before commits.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::Certainty;
 use tokio::time::Instant;
@@ -28,6 +28,8 @@ pub(crate) struct StoredOffset {
     in_flight: Option<SentCommit>,
     /// Whether the last commit has failed, or could not be made.
     has_failed: bool,
+    /// The latest error of a commit, or of the read that must precede one, since the last confirmed commit.
+    last_error: Option<Arc<str>>,
     /// The deadline for retrying a failed commit. Set once a hand-over is waiting only for that commit.
     retry_until: Option<Instant>,
     /// The last offset that the broker reported or confirmed.
@@ -129,6 +131,7 @@ impl StoredOffset {
     /// Records that the broker has stored the commit of `offset`.
     pub(crate) fn confirm(&mut self, offset: i64) {
         self.has_failed = false;
+        self.last_error = None;
         if self.in_flight.take().is_some_and(|commit| commit.is_overtaken) {
             self.expect(offset);
         } else {
@@ -150,6 +153,15 @@ impl StoredOffset {
         }
         self.forget();
         self.has_failed = true;
+    }
+
+    /// Keeps `error` for the warning in case the queue is released without its final commit.
+    pub(crate) fn record_error(&mut self, error: Arc<str>) {
+        self.last_error = Some(error);
+    }
+
+    pub(crate) fn last_error(&self) -> Option<Arc<str>> {
+        self.last_error.clone()
     }
 
     /// Disregards the last failure, so that a newer offset gets its own attempt.

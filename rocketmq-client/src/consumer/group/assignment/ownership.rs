@@ -67,6 +67,8 @@ impl IdleReceivers {
 /// What was left of a queue when it was removed.
 pub(super) struct Removed {
     pub(super) lacks_commit: bool,
+    /// Why the commit failed or could not be sent.
+    pub(super) commit_error: Option<Arc<str>>,
     pub(super) has_running_message: bool,
 }
 
@@ -238,8 +240,9 @@ impl QueueOwnership {
                 // The commit task will try again.
                 return None;
             }
+            let commit_error = state.stored.last_error();
             buffer.remove(self.queue.id);
-            Some(Removed { lacks_commit, has_running_message })
+            Some(Removed { lacks_commit, commit_error, has_running_message })
         })
     }
 

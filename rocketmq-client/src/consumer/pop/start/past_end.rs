@@ -54,7 +54,7 @@ fn commit_within_queue<'f>(
         let group = client.routes.namespace().qualify(&store.group);
         let topic = client.routes.namespace().qualify(queue.topic());
         let at = QueueOffsets::of(&client.transport, &client.log, peer, &queue, &topic, optional_call());
-        if Some(offset) <= named_end(at).await.map_err(OffsetError::Operation)? {
+        if Some(offset) <= named_end(&store.group, at).await.map_err(OffsetError::Operation)? {
             return Ok(());
         }
         let pull = |offset| {
@@ -82,7 +82,7 @@ fn commit_within_queue<'f>(
             let next_offset = first_after_outage(
                 offset,
                 min_offset..max_offset,
-                Master::ask(client, peer, &queue, since),
+                Master::ask(client, &store.group, peer, &queue, since),
                 read,
             )
             .await?;
@@ -90,7 +90,7 @@ fn commit_within_queue<'f>(
         };
         if let Some(next_offset) = search.await.map_err(OffsetError::Operation)? {
             single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
-            log_move(&queue, Some(offset), next_offset, "truncated");
+            log_move(&store.group, &queue, Some(offset), next_offset, "truncated");
         }
         Ok(())
     })
@@ -98,13 +98,13 @@ fn commit_within_queue<'f>(
 
 /// Returns a queue's end offset, or `None` if the broker does not serve the request, for example without the
 /// `GET` permission.
-async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
+async fn named_end(group: &str, at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
     match at.offset::<MaxOffset<'_>>(&at.header()).await {
         Err(error) if is_unserved(&error) => {
             if at.log.is_first_of("end of a queue", at.broker) {
                 let broker = Excerpt::name(at.broker);
                 tracing::warn!(
-                    event = "end_offset_probed", %broker, %error,
+                    event = "end_offset_probed", group, %broker, %error,
                     "the broker does not name the end of a queue: the consumer finds the end offset by \
                      pulling one message at its start"
                 );
