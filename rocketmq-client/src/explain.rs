@@ -16,12 +16,14 @@
 //! | `request_line`, `error_text` | parse a failure from log fields, or from an error message |
 //! | `failure`, `level`, `fields`, `time` | the parsed parts of a line |
 //! | `causes`, `codes`, `events`, `party` | the tables behind the error and event references |
+//! | `doctor_findings` | describes the findings of `rmq doctor` |
 
 mod analysis;
 mod author;
 mod causes;
 mod codes;
 mod diagnosis;
+mod doctor_findings;
 mod error_text;
 mod events;
 mod explanation;
@@ -62,6 +64,7 @@ use self::{
 pub use self::{
     causes::{CAUSES, Cause, Sign},
     codes::{CODES, CodeText},
+    doctor_findings::DoctorFinding,
     events::{EVENTS, Event},
     party::Party,
 };
@@ -153,25 +156,33 @@ pub enum Entry {
     Code(&'static CodeText),
     Cause(&'static Cause),
     Event(&'static Event),
+    DoctorFinding(&'static DoctorFinding),
 }
 
 impl Entry {
-    /// Looks up an error code (`RMQ-T01` or `T01`), a cause (`peer-silent`) or an event (`handler_failed`).
-    /// Case is ignored, and `-` and `_` are interchangeable.
+    /// Looks up an error code (`RMQ-T01` or `T01`), a cause (`peer-silent`), an event (`handler_failed`) or a
+    /// finding of the doctor (`stuck-offsets`). Case is ignored, and `-` and `_` are interchangeable.
     pub fn find(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase().replace('_', "-");
         let code = format!("RMQ-{}", name.strip_prefix("rmq-").unwrap_or(&name).to_ascii_uppercase());
         let cause = || CAUSES.iter().find(|cause| cause.id == name).map(Self::Cause);
         let event = || Event::find(&name.replace('-', "_")).map(Self::Event);
-        failure::code(&code).map(Self::Code).or_else(cause).or_else(event)
+        let finding = || DoctorFinding::find(&name).map(Self::DoctorFinding);
+        failure::code(&code).map(Self::Code).or_else(cause).or_else(event).or_else(finding)
     }
 
     /// The description for a terminal.
     pub fn to_text(self) -> String {
+        // A few causes and events share their name with a finding of the doctor. The reader may mean either.
+        let namesake = |name: &str| match DoctorFinding::find(&name.replace('_', "-")) {
+            Some(finding) => format!("\n{}", text::doctor_finding(finding)),
+            None => String::new(),
+        };
         match self {
             Self::Code(code) => text::code(&CodeExplanation::new(code)),
-            Self::Cause(cause) => text::cause(cause),
-            Self::Event(event) => text::event(event),
+            Self::Cause(cause) => text::cause(cause) + &namesake(cause.id),
+            Self::Event(event) => text::event(event) + &namesake(event.name),
+            Self::DoctorFinding(finding) => text::doctor_finding(finding),
         }
     }
 
@@ -181,6 +192,7 @@ impl Entry {
             Self::Code(code) => json::line(&CodeExplanation::new(code)),
             Self::Cause(cause) => json::line(&CauseEntry::from(cause)),
             Self::Event(event) => json::line(&EventEntry::from(event)),
+            Self::DoctorFinding(finding) => json::line(finding),
         }
     }
 }

@@ -15,9 +15,9 @@ use tracing_subscriber::{fmt::layer, layer::SubscriberExt as _};
 use self::{receiving::Kind, sending::Sends};
 use crate::support::{
     group_network::{ANY, Fault, Order},
-    network::{MS, SEND},
+    network::{COMMIT, MS, SEND},
     sweep,
-    values::SECOND,
+    values::{SECOND, queue},
 };
 
 struct Incident {
@@ -47,6 +47,11 @@ const NO_GROUP: Incident = Incident {
     first: Some(("application", "group-not-found")),
     says: &["rmq group create --group billing"],
     never: &["FINDING", "unknown"],
+    ..HEALTHY
+};
+const LAST_COMMIT: Incident = Incident {
+    says: &["Effect queues were released without their final offset commit"],
+    never: &["shutdown timeout"],
     ..HEALTHY
 };
 
@@ -270,6 +275,57 @@ const INCIDENTS: &[Incident] = &[
         first: Some(("broker", "peer-silent")),
         says: &["a broker or the network", "Effect the handler has failed", "Effect a consumer falls behind"],
         never: &["Party the application"],
+    },
+    Incident {
+        name: "a service starts while its topic's brokers are down",
+        plant: || run(receiving::start_without_brokers()),
+        first: Some(("application", "topic-not-found")),
+        says: &["Party the application, a name server or a broker"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "the brokers cannot parse a filter",
+        plant: || run(receiving::refuse_pulls(23, "parse the consumer's subscription failed")),
+        first: Some(("application", "invalid-filter")),
+        never: &["FINDING"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "pulls are refused as by a replica without slaveReadEnable",
+        plant: || {
+            run(receiving::refuse_pulls(2, "[REJECTREQUEST]system busy, start flow control for a while"))
+        },
+        first: Some(("broker", "broker-busy")),
+        says: &["slaveReadEnable"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "the last commit is refused",
+        plant: || {
+            let refusal = Fault::Refuse(16, "User:bob has no permission to access Group:billing");
+            run(receiving::fail_the_last_commit(|_, host| host.fail(COMMIT, refusal)));
+        },
+        first: Some(("broker", "no-permission")),
+        says: &[LAST_COMMIT.says[0], "offset requests failed (no-permission) of group billing"],
+        ..LAST_COMMIT
+    },
+    Incident {
+        name: "the queue of the last commit was removed",
+        plant: || {
+            run(receiving::fail_the_last_commit(|cluster, _| {
+                drop(cluster.brokers().queues.remove(&queue(1)))
+            }))
+        },
+        // The broker rejects a pull before the client has the new route.
+        first: Some(("application", "request-rejected")),
+        says: &["Effect queues were released without their final offset commit (no-such-queue)"],
+        ..LAST_COMMIT
+    },
+    Incident {
+        name: "the broker of the last commit has died",
+        plant: || run(receiving::fail_the_last_commit(|cluster, _| cluster.brokers().stop_master("a"))),
+        first: Some(("broker", "no-master")),
+        ..LAST_COMMIT
     },
     Incident {
         name: "a healthy run, and an idle hour",

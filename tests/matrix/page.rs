@@ -38,7 +38,9 @@ fn the_page_of_events_is_up_to_date() {
     let mut events = Vec::from_iter(EVENTS);
     events.sort_by_key(|event| event.name);
     let mut page = String::from(EVENTS_HEAD);
-    for Event { name, title, party, next } in events {
+    for event @ Event { name, title, party, next } in events {
+        let steps = event.steps_by_cause().iter().map(|(cause, step)| format!("<br>`{cause}`: {step}"));
+        let next = (*next).to_owned() + &String::from_iter(steps);
         writeln!(page, "| `{name}` | {title} | {} | {next} |", party.in_words()).unwrap();
     }
     assert_page("docs/reference/events.md", &page);

@@ -12,7 +12,10 @@ pub fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Serializes pairs as one object, in their order.
-pub fn in_order<S: Serializer>(pairs: &[(&'static str, u64)], serializer: S) -> Result<S::Ok, S::Error> {
+pub fn in_order<S: Serializer>(
+    pairs: &[(&'static str, impl Serialize + Copy)],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_map(pairs.iter().copied())
 }
 

@@ -84,7 +84,9 @@ async fn run(
         Some(error) => list.skipped("disk", format_args!("the server's statistics are slow: {error}")),
         None => check_disk(list, &response, &settings),
     }
-    if !server.is_replica {
+    if server.is_replica {
+        check_replica_reads(list, &settings);
+    } else {
         let replicas = all.iter().filter(|other| other.is_replica && other.broker == server.broker).count();
         check_replicas(list, replicas, &settings);
         check_pop(probe, list, server, version, &settings);
@@ -259,6 +261,13 @@ fn check_replicas(list: &mut Checklist, replicas: usize, settings: &Settings) {
         );
     } else {
         list.ok("replicas", format_args!("{replicas} registered"));
+    }
+}
+
+/// Replicas serve no reads by default, so that is a note rather than a finding.
+fn check_replica_reads(list: &mut Checklist, settings: &Settings) {
+    if flag(settings, "slaveReadEnable") == Some(false) {
+        list.note("reads", "slaveReadEnable is false: this broker delivers nothing while it has no master");
     }
 }
 

@@ -53,7 +53,8 @@ pub(super) async fn check(probe: &Probe) -> (Vec<Check>, Vec<AnnouncedServer>) {
             check_queues(&mut list, &views);
         }
     } else if topic.is_some() && !views.is_empty() {
-        let remedy = "Check the name and --namespace with `rmq topic list`, or run `rmq topic create --topic TOPIC`. \
+        let remedy = "Check the name and --namespace with `rmq topic list`, start the topic's brokers, or \
+                      run `rmq topic create --topic TOPIC`. \
              Brokers with autoCreateTopicEnable=true create it at the first send.";
         list.finding("route", "no-topic", "no running broker has the topic", remedy);
     }

@@ -41,7 +41,8 @@ async fn check_master(probe: &Probe, group: &str, server: &AnnouncedServer) -> V
         ),
         Ok(connections) => {
             let ids = listed(connections.iter().map(|connection| &connection.client_id));
-            list.ok(STEP, format_args!("registered at {broker}: {ids}"));
+            let limit = "each needs a transaction checker, which this check cannot see";
+            list.ok(STEP, format_args!("registered at {broker}: {ids}; {limit}"));
         }
         Err(error @ OperationError::Answer { .. }) => list.skipped(STEP, format_args!("{broker}: {error}")),
         Err(error) => connect::failed(&mut list, STEP, &error),

@@ -5,8 +5,8 @@ use rocketmq_transport::Stage;
 
 use self::Sign::{PeerLate, Received, Stalled, Status, Text, WaitedIn};
 use super::party::Party::{
-    self, Application, ApplicationOrNameServer, ApplicationOrNetwork, Broker, BrokerOrNetwork, Certificate,
-    Client, NameServer, NameServerOrNetwork, Network, NetworkOrBroker,
+    self, Application, ApplicationNameServerOrBroker, ApplicationOrBroker, ApplicationOrNetwork, Broker,
+    BrokerOrNetwork, Certificate, Client, NameServer, NameServerOrNetwork, Network, NetworkOrBroker,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -168,6 +168,50 @@ pub const CAUSES: &[Cause] = &[
         remedy: "Check where the signer gets its keys, and cache them.",
         command: EXPLAIN,
     },
+    // The next two must precede the causes about permissions, which have the same status and similar remarks.
+    Cause {
+        id: "feature-disabled",
+        party: ApplicationOrBroker,
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[
+            Status(&[1, 16]),
+            Text(&[
+                "does not support consumer to filter",
+                "timerwheelenable",
+                "transaction message is forbidden",
+                "by broadcast way",
+                "recall failed, operation is forbidden",
+            ]),
+        ],
+        text: "The application uses a feature that is turned off at the broker.",
+        candidates: &[],
+        remedy: "Do without the feature, or change its setting: `enablePropertyFilter` for SQL filters, \
+                 `timerWheelEnable` for delays and POP, `rejectTransactionMessage`, `recallMessageEnable`, \
+                 or the group's `consumeBroadcastEnable`.",
+        command: DOCTOR,
+    },
+    Cause {
+        id: "invalid-argument",
+        party: Application,
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[
+            Status(&[1, 16]),
+            Text(&[
+                "the specified topic",
+                "conflict with system topic",
+                "sending message to topic[",
+                "queueid[",
+                "message size exceeded",
+                "body size exceeded",
+                "messageextbatch exceeded",
+                "producer group wrong",
+            ]),
+        ],
+        text: "The broker rejected the request's topic, queue, producer group or size.",
+        candidates: &[],
+        remedy: "Fix the problem described in the broker's remark.",
+        command: ROUTE,
+    },
     Cause {
         id: "read-only",
         party: Broker,
@@ -250,9 +294,10 @@ pub const CAUSES: &[Cause] = &[
         party: Broker,
         codes: &["RMQ-C08"],
         signs: &[Status(&[2])],
-        text: "The broker is overloaded and is shedding load.",
-        candidates: &[],
-        remedy: "Check the broker's disk latency and load, or add brokers.",
+        text: "The broker is overloaded, or is a replica that does not serve reads.",
+        candidates: &["it is shedding load", "its master is down, and it has `slaveReadEnable=false`"],
+        remedy: "Check the broker's disk latency and load, or add brokers. If it is a replica, start its \
+                 master, or set `slaveReadEnable=true`.",
         command: CLUSTER,
     },
     Cause {
@@ -296,9 +341,29 @@ pub const CAUSES: &[Cause] = &[
         command: "rmq group create --group GROUP",
     },
     Cause {
+        id: "invalid-filter",
+        party: Application,
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[Status(&[23, 27])],
+        text: "The broker cannot use the consumer's filter.",
+        candidates: &[],
+        remedy: "Correct the filter expression in the application.",
+        command: EXPLAIN,
+    },
+    Cause {
+        id: "subscription-mismatch",
+        party: ApplicationOrBroker,
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[Status(&[24, 25, 28])],
+        text: "The broker does not have the consumer's current subscription.",
+        candidates: &["the members' subscriptions differ", "the broker has just restarted"],
+        remedy: "If this persists, give all members of the group the same topics and filters.",
+        command: "rmq doctor --topic TOPIC --group GROUP",
+    },
+    Cause {
         id: "request-rejected",
         party: Application,
-        codes: &["RMQ-C08"],
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
         signs: &[Status(&[3, 13, 15, 29, 604])],
         text: "The broker rejected the request as invalid or unsupported.",
         candidates: &[],
@@ -317,7 +382,7 @@ pub const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "topic-not-found",
-        party: ApplicationOrNameServer,
+        party: ApplicationNameServerOrBroker,
         codes: &["RMQ-C03"],
         signs: &[],
         text: "The name servers have no route for the topic.",
@@ -346,13 +411,13 @@ pub const CAUSES: &[Cause] = &[
         party: Broker,
         codes: &["RMQ-C06"],
         signs: &[],
-        text: "The route has no such writable queue.",
+        text: "The route has no such queue, or the queue is not writable.",
         candidates: &[
-            "the queue does not exist",
+            "the queue does not exist, or was removed",
             "its broker is read-only",
             "its broker was killed or stopped",
         ],
-        remedy: "Choose queues from an up-to-date route.",
+        remedy: "Choose queues from an up-to-date route, or restore the queue.",
         command: ROUTE,
     },
     // This must precede the other connection failures, because any step of connecting can fail for this

@@ -8,6 +8,13 @@ use super::party::Party::{
     self, Application, Broker, BrokerOrNetwork, Client, NameServer, NameServerOrNetwork, Unknown,
 };
 
+/// The next step after an optional request has failed. It begins with the effect of that failure.
+macro_rules! optional {
+    ($effect:literal) => {
+        concat!($effect, " The consumer keeps running. Fix the cause of the error, or accept this.")
+    };
+}
+
 /// A kind of warning.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Event {
@@ -29,7 +36,17 @@ impl Event {
 
     /// Whether the next step is generic, so that the remedy for the line's error is more useful.
     pub(super) fn has_generic_step(&self) -> bool {
-        [DOCTOR, OPTIONAL].contains(&self.next)
+        self.next == DOCTOR || self.effect().is_some()
+    }
+
+    /// What the consumer risks without an optional request, if the event reports the failure of one.
+    pub(super) fn effect(&self) -> Option<&'static str> {
+        self.next.strip_suffix(optional!(""))
+    }
+
+    /// The values of the line's `cause` field that have their own next step, each with that step.
+    pub fn steps_by_cause(&self) -> &'static [(&'static str, &'static str)] {
+        if self.name == POSITION_CHANGED { POSITION_STEPS } else { &[] }
     }
 }
 
@@ -118,7 +135,9 @@ pub const EVENTS: &[Event] = &[
         name: "loss_check_failed",
         title: "the check for lost messages failed",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "If the broker loses messages, the consumer may miss the new ones that take their offsets."
+        ),
     },
     Event {
         name: "message_unreadable",
@@ -228,11 +247,10 @@ pub const EVENTS: &[Event] = &[
     },
     // Offsets.
     Event {
-        name: "position_changed",
+        name: POSITION_CHANGED,
         title: "a consumer's position in a queue has changed",
         party: Broker,
-        next: "This is expected after a reset. docs/reference/consumer.md explains the other causes: \
-               `deleted` means that messages have expired unread.",
+        next: "The line's `cause` says why, and whether messages were lost.",
     },
     Event {
         name: "start_skips_messages",
@@ -331,7 +349,8 @@ pub const EVENTS: &[Event] = &[
         name: "final_commit_failed",
         title: "queues were released without their final offset commit",
         party: BrokerOrNetwork,
-        next: "Raise the shutdown timeout, and see that broker's failures in this report.",
+        next: "The messages since the last commit are redelivered, if their queue still exists. Fix the \
+               cause of the error, or see that broker's failures in this report.",
     },
     Event {
         name: "paused_queue_released",
@@ -399,13 +418,15 @@ pub const EVENTS: &[Event] = &[
         name: "member_comparison_failed",
         title: "this member's settings could not be compared with the group's",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!("Members with different topics or filters go unnoticed, and may skip messages."),
     },
     Event {
         name: "group_mode_unknown",
         title: "the group's request mode could not be read",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "The member pulls even if its group is set to POP, so messages may be delivered twice."
+        ),
     },
     // The servers of consumers.
     Event {
@@ -426,8 +447,8 @@ pub const EVENTS: &[Event] = &[
         name: "consumer_route_unavailable",
         title: "a consumer cannot get its topic's route",
         party: NameServer,
-        next: "Create the topic, or correct the name servers. `rmq doctor --topic TOPIC` checks each of \
-               them.",
+        next: "Create the topic, start its brokers, or correct the name servers. `rmq doctor --topic TOPIC` \
+               checks each name server.",
     },
     Event {
         name: "replica_pull_failed",
@@ -445,19 +466,24 @@ pub const EVENTS: &[Event] = &[
         name: "replica_commit_failed",
         title: "offsets could not be copied to a replica",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!("A consumer that starts while the master is down may receive messages again."),
     },
     Event {
         name: "replica_end_offset_unknown",
         title: "a replica does not report its end offsets",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "The replica may be sent offsets beyond its last message. If it is elected, the group may skip \
+             new messages."
+        ),
     },
     Event {
         name: "time_search_failed",
         title: "a broker's offset search by time failed",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "The consumer reads a new topic's messages twice to detect losses, which adds traffic."
+        ),
     },
     Event {
         name: "broker_identity_unconfirmed",
@@ -483,25 +509,29 @@ pub const EVENTS: &[Event] = &[
         name: "end_offset_probed",
         title: "a broker does not report a queue's end offset",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "The consumer starts more slowly, because it pulls a message from each queue to find its end."
+        ),
     },
     Event {
         name: "broker_boot_time_unknown",
         title: "a broker does not report its start time",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!("If a queue loses messages, the whole queue may be redelivered."),
     },
     Event {
         name: "end_offset_unknown",
         title: "a broker does not report its end offsets",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "A committed offset beyond the end of a queue goes unnoticed, so messages may be skipped."
+        ),
     },
     Event {
         name: "earliest_offset_unknown",
         title: "a broker does not report a queue's earliest offset",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!("The consumer starts at offset 0, even if the queue's first messages have expired."),
     },
     Event {
         name: "missing_offset_ambiguous",
@@ -513,13 +543,16 @@ pub const EVENTS: &[Event] = &[
         name: "pop_rewind_failed",
         title: "a broker does not serve pull requests",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!(
+            "With popConsumerKVServiceEnable, messages that the group has pulled but not committed are \
+             skipped."
+        ),
     },
     Event {
         name: "start_left_to_broker",
         title: "the broker decides where new queues begin",
         party: Broker,
-        next: OPTIONAL,
+        next: optional!("In a queue without a committed offset, the broker may skip the stored messages."),
     },
     // Producers.
     Event { name: UNHEALTHY, title: "a broker is unhealthy", party: BrokerOrNetwork, next: DOCTOR },
@@ -554,7 +587,8 @@ pub const EVENTS: &[Event] = &[
         name: "transaction_checker_missing",
         title: "a broker asked about a transaction, but this client has no checker for its producer group",
         party: Application,
-        next: CHECKER,
+        next: "Set `transaction_checker` on every producer of the group, since the broker may ask any of \
+               them. It discards a message that is still undecided after its final check.",
     },
     Event {
         name: "transaction_commits_forgotten",
@@ -784,18 +818,53 @@ pub const EVENTS: &[Event] = &[
     },
 ];
 
+const POSITION_STEPS: &[(&str, &str)] = &[
+    ("reset", "This is expected after a reset. If none was planned, find out who reset the group."),
+    (
+        "stored",
+        "A reset, or a late commit by the queue's previous owner, stored an earlier offset. Messages are \
+         redelivered, and none are lost.",
+    ),
+    (
+        "deleted",
+        "Messages have expired unread. Resend them from their source if you need them. Keep the group's lag \
+         within the broker's fileReservedTime, and its disk from filling up.",
+    ),
+    (
+        "truncated",
+        "The broker has lost its newest messages, or the topic was recreated. Look for a crash or a \
+         failover, and resend what was sent just before it. Synchronous flushing and replication prevent \
+         such losses.",
+    ),
+    (
+        "master",
+        "The consumer started from a replica's outdated offset while the master was down, so it may have \
+         repeated messages. No action is needed.",
+    ),
+    (
+        "overtaken",
+        "Another member or an operator stored a later offset while this member was cut off from the broker. \
+         Look for a network outage.",
+    ),
+    (
+        "chosen",
+        "choose_start has overridden the broker's offset. To reset the group, change the offsets that this \
+         hook returns.",
+    ),
+];
+
 // The events that the analysis treats specially.
 pub(super) const FALLS_BEHIND: &str = "consumer_falling_behind";
 pub(super) const HANDLER_FAILED: &str = "handler_failed";
 /// This line has the target of failed requests, but sums up several and lacks their fields.
 pub(super) const OFFSETS_FAILED: &str = "offset_requests_failed";
+const POSITION_CHANGED: &str = "position_changed";
 pub(super) const REGISTRATION_REFUSED: &str = "registration_refused";
 pub(super) const REQUEST_FAILED: &str = "request_failed";
 pub(super) const RUN_ENDED: &str = "consumer_stopped";
 pub(super) const UNHEALTHY: &str = "broker_unhealthy";
 
 const DOCTOR: &str = "Run `rmq doctor --topic TOPIC --group GROUP` to check the servers and permissions.";
-const OPTIONAL: &str = "Fix the cause of the error, or accept its effect. The consumer keeps running.";
 const BUG: &str = "Report this as a bug in the client, and include the surrounding log lines.";
 const PANIC: &str = "Fix that function. The panic message shows where it panicked.";
 const OLD_BROKER: &str =
@@ -804,8 +873,9 @@ const STRANGE_PEER: &str = "Check what is listening at that address, and its ver
                             broker, report this as a bug.";
 const RESET: &str = "If you have just reset the group with mqadmin, reset it again with `rmq group reset \
                      --group GROUP --topic TOPIC --to TIME`. Otherwise no action is needed.";
-const CHECKER: &str = "Keep a producer with a transaction checker running in the group. Verify this with \
-                       `rmq doctor --topic TOPIC --producer-group GROUP`.";
+const CHECKER: &str = "Keep a producer with a transaction checker running in the group. `rmq doctor \
+                       --topic TOPIC --producer-group GROUP` lists the producers, but cannot see their \
+                       checkers.";
 const UNCONFIRMED: &str =
     "The message is redelivered. If this happens often, see its broker's failures in this report.";
 const UNSOLICITED: &str =

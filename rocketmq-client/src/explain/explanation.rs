@@ -80,6 +80,8 @@ pub(super) struct EventEntry {
     #[serde(flatten)]
     party: Party,
     next: &'static str,
+    #[serde(serialize_with = "in_order")]
+    next_by_cause: Vec<(&'static str, &'static str)>,
 }
 
 impl<'a> Explanation<'a> {
@@ -138,8 +140,9 @@ impl From<&Cause> for CauseEntry {
 }
 
 impl From<&Event> for EventEntry {
-    fn from(&Event { name, title, party, next }: &Event) -> Self {
-        Self { name, title, party, next }
+    fn from(event: &Event) -> Self {
+        let &Event { name, title, party, next } = event;
+        Self { name, title, party, next, next_by_cause: event.steps_by_cause().to_vec() }
     }
 }
 

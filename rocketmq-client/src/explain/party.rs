@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
-/// The party to look at first, or the two that a log cannot tell apart.
+/// The party to look at first, or those that a log cannot tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Party {
     /// The application's handlers, messages and settings, or an action by its operators.
@@ -15,7 +15,8 @@ pub enum Party {
     NameServer,
     /// A TLS certificate of either side.
     Certificate,
-    ApplicationOrNameServer,
+    ApplicationOrBroker,
+    ApplicationNameServerOrBroker,
     ApplicationOrNetwork,
     BrokerOrNetwork,
     NetworkOrBroker,
@@ -32,7 +33,8 @@ impl Party {
             Self::Broker => "a broker",
             Self::NameServer => "a name server",
             Self::Certificate => "a certificate",
-            Self::ApplicationOrNameServer => "the application or a name server",
+            Self::ApplicationOrBroker => "the application or a broker",
+            Self::ApplicationNameServerOrBroker => "the application, a name server or a broker",
             Self::ApplicationOrNetwork => "the application or the network",
             Self::BrokerOrNetwork => "a broker or the network",
             Self::NetworkOrBroker => "the network or a broker",
@@ -50,7 +52,8 @@ impl Party {
             Self::Broker => &["broker"],
             Self::NameServer => &["name-server"],
             Self::Certificate => &["certificate"],
-            Self::ApplicationOrNameServer => &["application", "name-server"],
+            Self::ApplicationOrBroker => &["application", "broker"],
+            Self::ApplicationNameServerOrBroker => &["application", "name-server", "broker"],
             Self::ApplicationOrNetwork => &["application", "network"],
             Self::BrokerOrNetwork => &["broker", "network"],
             Self::NetworkOrBroker => &["network", "broker"],

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     analysis::{Analysis, LogSummary},
     causes::Cause,
+    doctor_findings::DoctorFinding,
     events::Event,
     explanation::{CodeExplanation, Explanation},
     finding::{Finding, Part},
@@ -72,8 +73,15 @@ fn related(finding: &Finding<'_>, remedy: &str) -> String {
             Part::Failures(group) => (counted(group.count, "failure"), &*group.outcome),
             Part::Warnings(group) => {
                 let lag = group.lag.map(|lag| format!(", with a lag of {lag}")).unwrap_or_default();
-                let is_new = !group.next.contains(remedy) && steps.insert(&group.next);
-                (counted(group.count, "warning") + &lag, if is_new { &*group.next } else { "" })
+                let step = if !group.next.contains(remedy) {
+                    &*group.next
+                } else if part.name() == finding.main.name() {
+                    ""
+                } else {
+                    // The remedy has been printed, but not this event's effect.
+                    Event::find(group.event).and_then(Event::effect).unwrap_or_default()
+                };
+                (counted(group.count, "warning") + &lag, if steps.insert(step) { step } else { "" })
             }
         };
         text += &paragraph(label, format!("{}: {count}. {advice}", part.title()).trim_end());
@@ -112,7 +120,17 @@ pub(super) fn cause(cause: &Cause) -> String {
 pub(super) fn event(event: &Event) -> String {
     let mut text = hanging("", &format!("{}: {}", event.name, event.title));
     text += &paragraph("Party", event.party.in_words());
-    text + &paragraph("Next", event.next)
+    text += &paragraph("Next", event.next);
+    for (cause, step) in event.steps_by_cause() {
+        text += &paragraph("Cause", &format!("{cause}: {step}"));
+    }
+    text
+}
+
+pub(super) fn doctor_finding(finding: &DoctorFinding) -> String {
+    let mut text = hanging("", &format!("{}: a finding of `rmq doctor`", finding.name));
+    text += &paragraph("What", finding.description);
+    text + &paragraph("Remedy", finding.remedy)
 }
 
 pub(super) fn summary(summary: &LogSummary) -> String {

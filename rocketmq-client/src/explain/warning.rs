@@ -113,10 +113,10 @@ impl Warning {
 /// The party that a warning's `cause` field points to, if it is not the event's usual one.
 fn party_of_cause(cause: &str) -> Option<Party> {
     match cause {
-        "broker" => Some(Party::BrokerOrNetwork),
+        "broker" | "overtaken" => Some(Party::BrokerOrNetwork),
         "refusing" => Some(Party::Broker),
         "unlisted" => Some(Party::NameServer),
-        "reset" | "stored" => Some(Party::Application),
+        "reset" | "stored" | "chosen" => Some(Party::Application),
         "unknown" => Some(Party::Unknown),
         _ => None,
     }
@@ -126,13 +126,18 @@ fn party_of_cause(cause: &str) -> Option<Party> {
 fn next_step(event: &Event, fields: &Fields<'_>, diagnosis: Option<Cause>) -> String {
     let step = match (diagnosis, fields.get("remedy")) {
         (Some(Cause { text, remedy, command, .. }), _) if event.has_generic_step() => {
-            format!("{text} {remedy} `{command}`")
+            let effect = event.effect().map(|effect| format!("{effect} ")).unwrap_or_default();
+            format!("{effect}{text} {remedy} `{command}`")
         }
         // The consumer knows its case best. A log can be forged, so its commands must be as plain as ours.
         (_, Some(remedy)) if event.name == FALLS_BEHIND && has_plain_commands(remedy) => {
             Excerpt::message(remedy).to_string()
         }
-        _ => event.next.to_owned(),
+        _ => {
+            let of_cause =
+                event.steps_by_cause().iter().find(|(cause, _)| fields.get("cause") == Some(cause));
+            of_cause.map_or(event.next, |(_, step)| step).to_owned()
+        }
     };
     // A queue is written as `topic@broker:id`.
     let (topic, place) = fields.get("queue").and_then(|queue| queue.split_once('@')).unzip();

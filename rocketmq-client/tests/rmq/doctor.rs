@@ -56,6 +56,7 @@ async fn a_producer_group_is_missing_at_each_broker_until_a_producer_starts() {
     }
     let steps = finds(&arguments, &[]).await;
     assert_eq!(steps.iter().filter(|step| step["step"] == "producers" && step["status"] == "ok").count(), 2);
+    assert!(steps.last().unwrap()["detail"].to_string().contains("transaction checker"), "{steps:?}");
 }
 
 #[tokio::test]
@@ -202,6 +203,23 @@ async fn routes_versions_settings_and_disks_are_checked() {
         let broker = canned(version, [(26, format!("password={SECRET}\n{setting}\n")), (28, info)]).await;
         let namesrv = name_server("a", broker.local_addr(), queues).await;
         finds(&format!("{} -t t --pop", namesrv.local_addr()), expected).await;
+    }
+}
+
+#[tokio::test]
+async fn a_replica_that_serves_no_reads_gets_a_note() {
+    let server = async |setting: &str| canned(513, [(26, setting.into()), (28, String::new())]).await;
+    let master = server("slaveReadEnable=false").await;
+    for (setting, notes) in [("slaveReadEnable=false", 1), ("slaveReadEnable=true", 0), ("brokerName=a", 0)] {
+        let replica = server(setting).await;
+        let addresses = json!({"0": master.local_addr(), "1": replica.local_addr()});
+        let brokers = json!({"brokerAddrTable": {"a": {"brokerName": "a", "brokerAddrs": addresses}}});
+        let namesrv = canned(513, [(105, String::new()), (106, brokers.to_string())]).await;
+        let mut steps = finds(&namesrv.local_addr().to_string(), &[]).await;
+        steps.retain(|step| {
+            step["status"] == "note" && step["detail"].to_string().contains("slaveReadEnable")
+        });
+        assert_eq!(steps.len(), notes, "{setting}: {steps:?}");
     }
 }
 

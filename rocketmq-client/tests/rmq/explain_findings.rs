@@ -137,3 +137,49 @@ async fn mistakes_in_the_settings_are_the_applications_and_lead_to_the_doctor() 
         assert_eq!(groups[0]["next"], json!(["rmq doctor --topic orders"]));
     }
 }
+
+#[tokio::test]
+async fn a_mistake_in_a_request_is_the_applications_whatever_its_status() {
+    let application = &["application"][..];
+    let either = &["application", "broker"][..];
+    let mut wrong = Vec::new();
+    for (response, cause, parties) in [
+        ("23: parse the consumer's subscription failed", "invalid-filter", application),
+        ("27: The broker's consumer filter data is not exist!", "invalid-filter", application),
+        ("1: The specified topic is blank.", "invalid-argument", application),
+        ("1: The topic[TBW102] is conflict with system topic.", "invalid-argument", application),
+        ("16: Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden.", "invalid-argument", application),
+        ("1: request queueId[9] is illegal", "invalid-argument", application),
+        ("1: java.lang.RuntimeException: message body size exceeded", "invalid-argument", application),
+        ("1: java.lang.RuntimeException: message size exceeded", "invalid-argument", application),
+        ("1: Properties size of messageExtBatch exceeded", "invalid-argument", application),
+        ("1: The producer group wrong", "invalid-argument", application),
+        ("29: request queueId[9] is illegal", "request-rejected", application),
+        ("24: the consumer's subscription not exist", "subscription-mismatch", either),
+        ("25: the consumer's subscription not latest", "subscription-mismatch", either),
+        ("28: the consumer's consumer filter data not latest", "subscription-mismatch", either),
+        ("1: The broker does not support consumer to filter message by SQL92", "feature-disabled", either),
+        ("1: accurate timer message is not enabled, timerWheelEnable is false", "feature-disabled", either),
+        ("1: pop message is forbidden because timerWheelEnable is false", "feature-disabled", either),
+        ("16: the broker[a] sending transaction message is forbidden", "feature-disabled", either),
+        ("16: the consumer group[g] can not consume by broadcast way", "feature-disabled", either),
+        ("16: recall failed, operation is forbidden", "feature-disabled", either),
+        ("16: the broker[a] pop message is forbidden", "not-readable", &["broker"]),
+        ("1: store getMessage return null", "RMQ-C08", &["broker"]),
+    ] {
+        let line = LINE.replace("deadline expired", &format!("the broker answered {response}"));
+        let finding = &explain(&line.replace("T01", "C08")).await.1["findings"][0];
+        if finding["finding"] != cause || finding["parties"] != json!(parties) {
+            wrong.push(format!("{response}: {} {}", finding["finding"], finding["parties"]));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn the_failure_of_an_optional_request_is_reported_with_its_effect() {
+    let line = "WARN rocketmq_client: so what event=\"pop_rewind_failed\" group=g error=a:1 answered 16: no";
+    let report = report(line).await;
+    assert!(report.contains("pulled but not committed are skipped"), "{report}");
+    assert_eq!(report.matches("Check the keys").count(), 1, "{report}");
+}

@@ -1,5 +1,7 @@
 //! `rmq explain` over the warnings that are no failed requests.
 
+use std::fs;
+
 use serde_json::{Value, json};
 
 use crate::process::rmq_with_input;
@@ -128,4 +130,55 @@ async fn an_event_or_a_cause_is_described_by_its_name() {
     }
     let unknown = rmq_with_input("explain peer-quiet", b"").await;
     assert!(unknown.err.contains("no such file, cause (docs/errors.md) or event"), "{unknown:?}");
+}
+
+async fn description(name: &str) -> String {
+    let output = rmq_with_input(&format!("explain {name}"), b"").await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+    Vec::from_iter(output.out.split_whitespace()).join(" ")
+}
+
+#[tokio::test]
+async fn each_cause_of_a_changed_position_has_its_own_advice() {
+    let entry = description("position_changed").await;
+    for (cause, party, advice) in [
+        ("truncated", "broker", "lost its newest messages"),
+        ("deleted", "broker", "fileReservedTime"),
+        ("reset", "application", "expected after a reset"),
+        ("stored", "application", "late commit"),
+        ("master", "broker", "replica"),
+        ("overtaken", "broker", "cut off"),
+        ("chosen", "application", "choose_start"),
+    ] {
+        let line =
+            format!("WARN rocketmq_client: a consumer continues at another offset of a queue cause={cause}");
+        let warning = &summary_of(&line).await["warnings"][0];
+        let next = warning["next"].as_str().unwrap();
+        assert!(warning["party"] == party && next.contains(advice), "{warning}");
+        assert_eq!(next.contains("expected after a reset"), cause == "reset", "{warning}");
+        assert!(entry.contains(advice), "{entry}");
+    }
+}
+
+#[tokio::test]
+async fn an_event_names_its_effect_and_a_step_that_helps() {
+    for (name, part) in [
+        ("broker_boot_time_unknown", "the whole queue may be redelivered"),
+        ("transaction_checker_missing", "`transaction_checker` on every producer"),
+    ] {
+        let entry = description(name).await;
+        assert!(entry.contains(part) && !entry.contains("rmq doctor"), "{entry}");
+    }
+}
+
+#[tokio::test]
+async fn each_documented_finding_of_the_doctor_is_described_by_its_name() {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/rmq.md")).unwrap();
+    let (_, rest) = page.split_once("| about | findings |").unwrap();
+    let (table, _) = rest.split_once("\n\n").unwrap();
+    assert!(table.contains("`stuck-offsets`"), "{table}");
+    for name in table.split('`').skip(1).step_by(2) {
+        let entry = description(name).await;
+        assert!(entry.contains(&format!("{name}: a finding of `rmq doctor`")), "{entry}");
+    }
 }

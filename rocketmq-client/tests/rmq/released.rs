@@ -70,6 +70,7 @@ const JSON_CASES: &[Case] = &[
     ("code", "explain RMQ-T01", Input("")),
     ("cause", "explain peer-silent", Input("")),
     ("event", "explain handler_failed", Input("")),
+    ("doctor-finding", "explain stuck-offsets", Input("")),
     ("created", "group create -g new", Embedded("")),
     ("not-created", "group create -g new", Embedded("code=200,answer=16:no")),
     ("deletion-plan", "group delete -g committing", Embedded("")),

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::{MEMBER, ORDERED, sending::with_key};
 use crate::support::{
     group_brokers::{PullResponses, SendBacks},
-    group_network::{ANY, Cluster, Fault, GROUP, Host, Order, member, within},
-    network::MS,
+    group_network::{ANY, Cluster, Fault, GROUP, Host, Order, member, receive, started, within},
+    network::{MS, PULL},
     values::{HOUR, MINUTE, SECOND, count, queue},
 };
 
@@ -243,6 +243,35 @@ pub(super) async fn forward_to_a_frozen_broker() {
     fill_for(&source, 2 * MINUTE).await;
     billing.client.shutdown(10 * SECOND).await;
     client.shutdown(SECOND).await;
+}
+
+pub(super) async fn start_without_brokers() {
+    let cluster = Cluster::with(1, 1);
+    cluster.brokers().stop_master("a");
+    cluster.brokers().broker_mut("a").is_unlisted = true;
+    let billing = Billing::start(&cluster, MEMBER, work);
+    sleep(MINUTE).await;
+    billing.client.shutdown(SECOND).await;
+}
+
+pub(super) async fn refuse_pulls(status: i32, remark: &'static str) {
+    let billing = Billing::start(&cluster(0), MEMBER, work);
+    billing.host.fail(PULL, Fault::Refuse(status, remark));
+    sleep(30 * SECOND).await;
+    billing.client.shutdown(SECOND).await;
+}
+
+/// A member acks a message of queue 1 after `fault`, and shuts down with plenty of time.
+pub(super) async fn fail_the_last_commit(fault: impl FnOnce(&Cluster, &Host)) {
+    let cluster = Cluster::with(2, 0);
+    cluster.fill(&queue(1), 1);
+    let host = cluster.host();
+    let consumer = started(host.member()).await;
+    let delivery = receive(&consumer).await;
+    fault(&cluster, &host);
+    sleep(5 * SECOND).await;
+    delivery.ack();
+    consumer.shutdown(MINUTE).await;
 }
 
 pub(super) async fn work_and_rest() {

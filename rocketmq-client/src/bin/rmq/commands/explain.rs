@@ -30,7 +30,8 @@ use crate::{
 #[derive(Debug, Args)]
 pub(crate) struct ExplainArgs {
     /// Log files (plain or gzip), a quoted log line, or a name to describe: an error code such as RMQ-T01, a
-    /// cause such as peer-silent, or an event such as handler_failed [default: -, standard input]
+    /// cause such as peer-silent, an event such as handler_failed, or a finding of `rmq doctor` such as
+    /// stuck-offsets [default: -, standard input]
     #[arg(value_name = "FILE|NAME")]
     pub(crate) inputs: Vec<PathBuf>,
 
@@ -45,7 +46,7 @@ pub(crate) struct ExplainArgs {
     pub(crate) output: OutputFormat,
 }
 
-/// Describes a code, a cause or an event, or explains the failures in logs.
+/// Describes a code, cause, event or finding, or explains the failures in logs.
 pub(crate) async fn run(args: ExplainArgs) -> Result<ExitCode, CommandError> {
     let ExplainArgs { mut inputs, html, output } = args;
     if let ([input], None) = (&inputs[..], &html)
@@ -88,7 +89,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<ExitCode, CommandError> {
     Ok(code)
 }
 
-/// The code, cause or event that `input` names. A file of that name takes precedence.
+/// The code, cause, event or finding that `input` names. A file of that name takes precedence.
 fn entry(input: &Path) -> Result<Option<Entry>, CommandError> {
     if input == Path::new(STDIN) || input.exists() {
         return Ok(None);
@@ -108,7 +109,7 @@ fn entry(input: &Path) -> Result<Option<Entry>, CommandError> {
     if name.chars().all(|c| c.is_ascii_alphabetic() || c == '-' || c == '_') {
         return Err(CommandError::usage(format_args!(
             "{} cannot be read: there is no such file, cause (docs/errors.md) or event \
-             (docs/reference/events.md)",
+             (docs/reference/events.md), and no such finding of `rmq doctor`",
             Excerpt::name(name)
         )));
     }
