@@ -53,7 +53,8 @@ pub(crate) enum Kind {
     /// Like `raw`, but sends messages with unique keys to a broker, and reads the fields of the response.
     RawProducer,
     /// `rocketmq_client::PopConsumer`.
-    Consumer,
+    #[value(alias = "consumer")]
+    PopConsumer,
     /// `rocketmq_client::PullConsumer`.
     PullConsumer,
     /// `rocketmq_client::GroupConsumer`.
@@ -122,7 +123,7 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
             closed_loop(options, probe, vec![producer::Committing::new(options)?; in_flight]).await
         }
         Kind::RawProducer => closed_loop(options, probe, RawProducer::connect(options).await?).await,
-        Kind::Consumer | Kind::PullConsumer | Kind::GroupConsumer | Kind::GroupOnePull => {
+        Kind::PopConsumer | Kind::PullConsumer | Kind::GroupConsumer | Kind::GroupOnePull => {
             consumer::run(kind, options).await
         }
         Kind::HandlersAlone => {

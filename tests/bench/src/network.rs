@@ -141,7 +141,7 @@ fn headlines(all: &[Rounds]) -> String {
 
 pub(crate) const GROUP: &str = "group-consumer";
 pub(crate) const PULL: &str = "pull-consumer";
-pub(crate) const POP: &str = "consumer";
+pub(crate) const POP: &str = "pop-consumer";
 const RMQ_GROUP: &str = "rmq-group";
 const RMQ_PULL: &str = "rmq-pull";
 const RMQ_POP: &str = "rmq-pop";
@@ -163,7 +163,8 @@ const BACKLOG: &str = "Times in headings are round trips. Consumers have default
 `group-one-pull` has `max_pulls_per_queue(1)`. The broker's CPU time is that of its whole process. It includes the work of an idle broker, which weighs more at a low rate.";
 const OLD: &str =
     "The broker applies its limits for messages from disk, so a response has 8 messages in place of 32.";
-const POP_NOTE: &str = "`java` is the push consumer, which pulls. Its memory is the peak of a JVM that has run all other loads of this page.";
+const POP_NOTE: &str = "`java` is the push consumer, which pulls and sends no acks. Its memory is the peak of a JVM that has run all other loads of this page. \
+Java's own POP is slower than ours on loopback, and has no working ordered mode. See [POP and pull](../performance.md#pop-and-pull).";
 const FILTERED: &str = "One message in four has the tag. Only those are counted.";
 const TUNED_JAVA: &str = "`java-tuned` asks for 1,024 messages per pull, passes 32 to each call of its listener, and buffers 8,192 per queue. \
 The broker has default settings, and still responds with 32.";

@@ -105,7 +105,7 @@ fn producers(foreign: &Foreign) -> Vec<Comparison> {
 fn consumers(foreign: &Foreign) -> Vec<Comparison> {
     let others =
         [foreign.java("java", "consumer"), foreign.java(JAVA_POP, "pop-consumer"), foreign.go("consumer")];
-    let ours = [RAW_CONSUMER, "pull-consumer", "group-consumer", "consumer"];
+    let ours = [RAW_CONSUMER, "pull-consumer", "group-consumer", "pop-consumer"];
     let one = Load { in_flight: 1, ..CONSUMER_LOAD };
     vec![
         Comparison::new(Part::Consumers, CONSUMER_LOAD, programs(&ours, others.clone()), (5, 800)),

@@ -108,12 +108,13 @@ pub(crate) fn consumers(all: &[Rounds]) -> String {
     let headlines = [
         ("pull-consumer", "java"),
         ("group-consumer", "java"),
-        ("consumer", "java"),
-        ("consumer", JAVA_POP),
+        ("pop-consumer", "java"),
+        ("pop-consumer", JAVA_POP),
         ("pull-consumer", RAW_CONSUMER),
         ("group-consumer", RAW_CONSUMER),
     ];
-    let headlines = headlines.map(|(client, to)| (Part::Consumers, client, to, metric::CPU));
+    let mut headlines = Vec::from(headlines.map(|(client, to)| (Part::Consumers, client, to, metric::CPU)));
+    headlines.extend(["java", JAVA_POP].map(|to| (Part::Consumers, "pop-consumer", to, metric::RATE)));
     let metrics = [&[metric::RATE, metric::CPU][..], &PROCESS].concat();
     sections([
         ("Summary", summary(all, &headlines)),
@@ -266,7 +267,8 @@ const MEDIANS: &str =
     "Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.";
 const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
 const PENDING: &str = "The last column is the cost of the pending requests. The speed of a shared machine changes between rounds, so the medians of the two rows can come from rounds of different speeds.";
-const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers.";
+const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers. \
+`java` pulls and sends no acks, so only `java-pop` does the same work as `pop-consumer`. Java has no working ordered POP. See [POP and pull](../performance.md#pop-and-pull).";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

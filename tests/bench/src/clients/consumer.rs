@@ -84,7 +84,7 @@ fn start(
         receipts.add(message.body())
     };
     Ok(match kind {
-        Kind::Consumer => {
+        Kind::PopConsumer => {
             let consumer = client.pop_consumer(new_group(), topic).filter(filter);
             let consumer = consumer.start(StartPosition::Earliest).build()?;
             tokio::spawn(async move { consumer.run(handlers, process).await })

@@ -258,7 +258,8 @@ const CPU_LIMIT: Limit = AtMost(1.0);
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
 Each column names a workload and its number of queues. Java's rows show absolute figures, and ours show ratios to them. Bold figures miss their threshold.
-A backlog in 64 or 256 queues has no threshold, because [the shared cores limit it](../performance.md#where-java-is-faster).";
+A backlog in 64 or 256 queues has no threshold, because [the shared cores limit it](../performance.md#where-java-is-faster).
+Java's rows pull and send no acks, so they do less work than our POP rows. Java's own POP is slower than ours on loopback, and has no working ordered mode. See [POP and pull](../performance.md#pop-and-pull).";
 const COMPILER: &str = "## Java's compiler
 
 The JIT compiler's CPU time is not counted against Java. But the compiler shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";
