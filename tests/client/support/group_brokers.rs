@@ -26,7 +26,7 @@ use self::{
     capacity::Backlogs,
     clients::Registrations,
     custody::Custodies,
-    ordered_pop::OrderedDelivery,
+    ordered_pop::{HeldPops, OrderedDelivery},
     pop::Lease,
     servers::{Broker, Created},
     transactions::HalfMessage,
@@ -265,7 +265,10 @@ pub(crate) struct Queue {
     pub(crate) replica_end: Option<usize>,
     /// The last response to an ordered POP.
     delivery: OrderedDelivery,
-    /// Wakes pending pulls and ordered POPs.
+    held_pops: HeldPops,
+    /// Whether acks fail to wake a held ordered POP, as when the POP finds the queue still locked by the ack.
+    pub(crate) loses_wake_ups: bool,
+    /// Wakes pending pulls.
     arrived: Arc<Notify>,
 }
 
@@ -304,6 +307,7 @@ impl Brokers {
         let queue = entry.or_default();
         queue.records.push(index);
         queue.arrived.notify_waiters();
+        queue.held_pops.wake_first();
         self.changed.notify_waiters();
         self.log.push(Record {
             queue: name,

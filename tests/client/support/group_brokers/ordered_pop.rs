@@ -1,7 +1,11 @@
 //! Ordered POP: a queue is blocked while any message of its last response is unacked and still invisible. The
 //! committed offset is the offset of the first unacked message.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
@@ -27,22 +31,50 @@ impl OrderedDelivery {
     }
 }
 
+/// The ordered POPs that wait for one queue, sorted by their expiry.
+#[derive(Debug, Default)]
+pub(super) struct HeldPops(Vec<(Instant, Weak<Notify>)>);
+
+impl HeldPops {
+    /// Holds a POP until the returned value is notified or dropped.
+    fn hold(&mut self, expiry: Instant) -> Arc<Notify> {
+        let woken = Arc::default();
+        self.0.retain(|(_, held)| held.strong_count() > 0);
+        let index = self.0.partition_point(|(other, _)| *other <= expiry);
+        self.0.insert(index, (expiry, Arc::downgrade(&woken)));
+        woken
+    }
+
+    /// A new message or an ack wakes only the POP that expires first, not the one that has waited longest.
+    pub(super) fn wake_first(&self) {
+        if let Some(first) = self.0.iter().find_map(|(_, held)| held.upgrade()) {
+            first.notify_one();
+        }
+    }
+
+    /// Makes each POP look up again when the queue's invisible time ends.
+    fn wake_all(&self) {
+        self.0.iter().filter_map(|(_, held)| held.upgrade()).for_each(|held| held.notify_one());
+    }
+}
+
 impl Brokers {
     /// If an ordered POP has to wait, returns the end of that wait and the notification that can end it
     /// early.
     pub(super) fn hold_in_order(
-        &self,
+        &mut self,
         broker: &str,
         pop: &Command,
         deadline: Instant,
     ) -> Option<(Instant, Arc<Notify>)> {
-        let queue = self.queues.get(&queue_of(broker, pop)).filter(|_| Instant::now() < deadline)?;
+        let deadline = deadline - EXPIRY_MARGIN;
+        let queue = self.queues.get_mut(&queue_of(broker, pop)).filter(|_| Instant::now() < deadline)?;
         let until = match queue.delivery.blocks_until(pop) {
             Some(until) => until.min(deadline),
             None if queue.committed == Some(queue.records.len()) => deadline,
             None => return None,
         };
-        Some((until, queue.arrived.clone()))
+        Some((until, queue.held_pops.hold(deadline)))
     }
 
     pub(super) fn pop_in_order(&mut self, broker: &str, request: &Command) -> Response {
@@ -64,6 +96,7 @@ impl Brokers {
             counts: offsets.clone().map(count).collect(),
             unacked: offsets.clone().map(|offset| (offset, visible_at(request))).collect(),
         };
+        queue.held_pops.wake_all();
         let id = name.id();
         let counts = queue.delivery.counts.iter().map(|(offset, count)| format!("0 qo{id}%{offset} {count}"));
         let fields = [
@@ -90,7 +123,9 @@ impl Brokers {
         if delivery.pop_time == pop_time && delivery.unacked.remove(&offset).is_some() {
             let end = delivery.counts.keys().last().map(|last| last + 1);
             queue.committed = delivery.unacked.keys().next().copied().or(end);
-            queue.arrived.notify_waiters();
+            if !queue.loses_wake_ups {
+                queue.held_pops.wake_first();
+            }
             if let Some(committed) = queue.committed {
                 self.record_commit(name, committed);
             }
@@ -102,7 +137,7 @@ impl Brokers {
         let queue = self.queue(&queue_of(broker, request));
         if queue.delivery.pop_time == pop_time {
             queue.delivery.unacked.entry(size(request, "offset")).and_modify(|at| *at = visible_at(request));
-            queue.arrived.notify_waiters();
+            queue.held_pops.wake_all();
         }
         let fields = [
             ("popTime", pop_time),
@@ -117,5 +152,7 @@ fn visible_at(request: &Command) -> Instant {
     Instant::now() + Duration::from_millis(number(request, "invisibleTime").cast_unsigned())
 }
 
+/// A broker expires a held POP this long before the end of its poll time, and then reads the queue once more.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
 /// The revive queue id that marks an ordered message's receipt handle.
 pub(super) const REVIVE_QUEUE: i64 = 999;
