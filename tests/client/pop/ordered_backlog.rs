@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::support::{
     group_brokers::VERSION_5_1_3,
-    group_network::{Cluster, GROUP, Host, within},
+    group_network::{Cluster, Fault, GROUP, Host, within},
     network::{ACK, BATCH_ACK, MS, POP, lock},
     values::{HOUR, MINUTE, SECOND, count, number, queue},
 };
@@ -155,7 +155,11 @@ async fn acks_share_requests_unless_the_broker_would_ignore_them() {
 
 /// Runs two handlers that take `time` for each message. The invisible time is 10 s.
 fn two_handlers(cluster: &Cluster, time: Duration, calls: &Calls) -> PopConsumer {
-    let client = cluster.distant_host().client().build().expect("valid settings");
+    two_handlers_at(&cluster.distant_host(), time, calls)
+}
+
+fn two_handlers_at(host: &Host, time: Duration, calls: &Calls) -> PopConsumer {
+    let client = host.client().build().expect("valid settings");
     let builder = client.pop_consumer(GROUP, "orders").ordered().invisible_time(10 * SECOND);
     let consumer = builder.build().expect("valid settings");
     let calls = Arc::clone(calls);
@@ -200,4 +204,139 @@ async fn a_consumer_whose_handlers_all_hang_leaves_the_other_queues_to_others() 
     (0..10).for_each(|id| cluster.fill(&queue(id), 1));
     sleep(SECOND).await;
     assert_eq!(lock(&calls).len(), 408);
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(200);
+
+/// A host whose round trip is far longer than quick handlers take. Acks and POPs overtake each other.
+fn remote_host(cluster: &Cluster) -> Host {
+    let host = cluster.host();
+    host.path().latency = ROUND_TRIP / 2;
+    host.path().max_latency = 5;
+    host
+}
+
+/// Starts a consumer with quick handlers, and waits until its responses are full.
+async fn at_full_speed(host: &Host) -> (PopConsumer, Calls) {
+    let (consumer, calls) = consume(host, |_, _| Some(Duration::ZERO));
+    assert!(within(10 * SECOND, || lock(&calls).len() >= 64).await);
+    (consumer, calls)
+}
+
+fn fail_acks(host: &Host, fault: Fault) {
+    host.fail(ACK, fault);
+    host.fail(BATCH_ACK, fault);
+}
+
+fn first_attempts(messages: i64) -> Vec<(i64, u32)> {
+    (0..messages).map(|offset| (offset, 1)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_takes_one_round_trip_for_each_response_even_if_wake_ups_are_lost() {
+    for (version, loses_wake_ups) in [(None, false), (None, true), (Some(VERSION_5_1_3), false)] {
+        let cluster = Cluster::with(1, 64 + 10 * 32);
+        cluster.brokers().version = version;
+        cluster.brokers().queue(&queue(0)).loses_wake_ups = loses_wake_ups;
+        let (_consumer, calls) = at_full_speed(&remote_host(&cluster)).await;
+        sleep(12 * ROUND_TRIP).await;
+        assert_eq!(lock(&calls).len(), 384, "{version:?}, {loses_wake_ups}");
+        assert_eq!(*lock(&calls), first_attempts(384));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_without_a_backlog_needs_one_poll_for_each_message() {
+    let cluster = Cluster::with(1, 1);
+    let host = remote_host(&cluster);
+    let (_consumer, calls) = consume(&host, |_, _| Some(MS));
+    sleep(5 * SECOND).await;
+    host.path().seen.clear();
+    for _ in 0..5 {
+        cluster.fill(&queue(0), 1);
+        sleep(SECOND).await;
+    }
+    assert_eq!((lock(&calls).len(), host.seen(POP).len()), (6, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn acks_that_are_late_or_retried_cause_no_redelivery() {
+    for fault in [
+        Fault::Lose,
+        Fault::LoseOneResponse,
+        Fault::Delay(SECOND),
+        Fault::DelayResponse(SECOND),
+        Fault::Refuse(2, "busy"),
+    ] {
+        let cluster = Cluster::with(1, 200);
+        let host = remote_host(&cluster);
+        let (_consumer, calls) = at_full_speed(&host).await;
+        fail_acks(&host, fault);
+        sleep(2 * SECOND).await;
+        host.heal();
+        assert!(within(50 * SECOND, || cluster.committed(0) == 200).await, "{fault:?}");
+        assert_eq!(*lock(&calls), first_attempts(200), "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_whose_acks_are_refused_waits_for_the_invisible_time_and_repeats_them_in_order() {
+    let cluster = Cluster::with(1, 200);
+    let host = remote_host(&cluster);
+    let (_consumer, calls) = at_full_speed(&host).await;
+    fail_acks(&host, Fault::Refuse(16, "no permission"));
+    sleep(SECOND).await;
+    let acked = cluster.committed(0);
+    let handled = lock(&calls).len();
+    assert_eq!(handled, acked + 32);
+    host.path().seen.clear();
+    sleep(55 * SECOND).await;
+    assert_eq!((lock(&calls).len(), host.seen(POP).len()), (handled, 0));
+    host.heal();
+    assert!(within(20 * SECOND, || cluster.committed(0) == 200).await);
+    let mut expected = first_attempts(handled as i64);
+    expected.extend((acked..200).map(|offset| (offset as i64, if offset == acked { 2 } else { 1 })));
+    assert_eq!(*lock(&calls), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_quick_consumers_handle_each_message_once_and_in_order() {
+    let (cluster, calls) = (Cluster::with(1, 400), Calls::default());
+    let hosts = [(); 2].map(|()| remote_host(&cluster));
+    let consumers = hosts.map(|host| two_handlers_at(&host, Duration::ZERO, &calls));
+    assert!(within(10 * SECOND, || cluster.committed(0) == 400).await);
+    assert_eq!(*lock(&calls), first_attempts(400));
+    for consumer in consumers {
+        assert!(consumer.shutdown(5 * SECOND).await.processed.acked > 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_with_busy_handlers_shares_its_backlog_with_a_new_one() {
+    let (cluster, calls) = (Cluster::with(4, 300), Calls::default());
+    let host = cluster.distant_host();
+    // An early poll would always be at the broker before the acks, and get the queue again.
+    fail_acks(&host, Fault::Delay(10 * MS));
+    let _busy = two_handlers_at(&host, 10 * MS, &Calls::default());
+    sleep(SECOND).await;
+    let _new = two_handlers(&cluster, 10 * MS, &calls);
+    sleep(2 * SECOND).await;
+    let handled = lock(&calls).len();
+    assert!(handled >= 100, "{handled} of the 400 that its handlers allow");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_at_full_speed_hands_the_queue_over_without_a_duplicate() {
+    for quarters in 0..4 {
+        let cluster = Cluster::with(1, 200);
+        let (first, before) = at_full_speed(&remote_host(&cluster)).await;
+        sleep(quarters * ROUND_TRIP / 4).await;
+        let report = first.shutdown(5 * SECOND).await;
+        assert_eq!((report.unreturned, report.processed.unconfirmed), (0, 0));
+        let (_second, after) = consume(&cluster.distant_host(), |_, _| Some(MS));
+        assert!(within(2 * SECOND, || cluster.committed(0) == 200).await);
+        assert_eq!([offsets(&before), offsets(&after)].concat(), Vec::from_iter(0..200));
+        // The broker counts an attempt for the first message that was returned.
+        assert!(lock(&after)[1..].iter().all(|(_, attempt)| *attempt == 1));
+    }
 }

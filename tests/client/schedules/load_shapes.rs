@@ -40,11 +40,9 @@ async fn check_grid(kind: Kind, is_ordered: bool) {
             let of_java = requests_of_java(queues);
             assert!(steady.requests <= 1.5 * of_java && steady.trail <= SECOND, "{cell:?}: {steady:?}");
         }
-        // An ordered POP has to wait for its acks, which take a second round trip.
-        let least = if kind == Kind::Pop && is_ordered { 0.45 } else { 0.9 };
         for busy in [1, 4] {
             let rate = running.backlog(busy, 640).await;
-            assert!(rate >= least, "{cell:?}: {rate} of Java's rate in {busy} queues");
+            assert!(rate >= 0.9, "{cell:?}: {rate} of Java's rate in {busy} queues");
         }
         running.end().await;
     }

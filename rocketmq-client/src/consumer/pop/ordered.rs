@@ -7,6 +7,10 @@
 //! again, and then continues at the first unacked message. The messages of one response therefore need not
 //! wait for each other's ack confirmations: after a lost ack or a crash, they are redelivered in order.
 //!
+//! For the same reason, the next request may be sent together with the last acks, which saves a round trip.
+//! The broker holds such an *early poll* until the acks unblock the queue. If it brings no messages, the task
+//! waits for the confirmations before it polls again.
+//!
 //! The broker counts an attempt for each message that appears in two consecutive responses. The exception is
 //! a request with the last response's *attempt id*: it is served immediately, replaces that response, and
 //! counts no attempt (`ConsumerOrderInfoManager`).
@@ -45,12 +49,18 @@ pub(super) struct OrderedQueue<'a> {
     offered: Vec<LeasedRecord>,
     /// The number of messages that were offered together.
     offered_messages: usize,
+    /// The queue offset of the first of them.
+    offered_offset: Option<i64>,
     /// Whether the offered messages may lose an attempt to get away from hung handlers. Long jobs look the
     /// same, so a message loses at most one, and never its last.
     has_spare_attempt: bool,
     /// The messages that have not been offered yet.
     waiting: VecDeque<Leased>,
     arrived: Instant,
+    /// An early poll follows if all messages of the response have succeeded before this time.
+    early_deadline: Option<Instant>,
+    /// Whether the current request is an early poll.
+    is_early: bool,
     /// How many messages the application is expected to take in [`PREFETCH_TIME`].
     pace: usize,
     /// The attempt id of the last response with messages.
@@ -89,8 +99,11 @@ impl<'a> OrderedQueue<'a> {
             offered: Vec::new(),
             waiting: VecDeque::new(),
             arrived: Instant::now(),
+            early_deadline: None,
+            is_early: false,
             pace: 1,
             offered_messages: 0,
+            offered_offset: None,
             has_spare_attempt: false,
             last_id: String::new(),
             next_id: new_attempt_id(),
@@ -104,6 +117,22 @@ impl<'a> OrderedQueue<'a> {
     /// Whether the broker will deliver nothing, unless the offsets were reset.
     pub(super) const fn is_blocked(&self) -> bool {
         !self.unsettled.is_empty()
+    }
+
+    /// Whether the current request has not waited for the confirmation of the last response's acks.
+    pub(super) const fn is_early(&self) -> bool {
+        self.is_early
+    }
+
+    /// Allows an early poll after a response that took `fetch_time` and reported a backlog, provided that the
+    /// application takes less time than that to process it.
+    ///
+    /// An ack wakes the held request that expires first, so early polls keep a queue from the group's other
+    /// consumers. A slower application gains more from their help than from the saved round trip.
+    pub(super) fn allow_early_poll(&mut self, fetch_time: Duration) {
+        // The limit ensures that the messages are still invisible. Otherwise a poll that overtakes their acks
+        // would receive them again.
+        self.early_deadline = Some(Instant::now() + fetch_time.min(PREFETCH_TIME));
     }
 
     /// The number of messages for which the next request should reserve buffer capacity.
@@ -194,7 +223,8 @@ impl<'a> OrderedQueue<'a> {
             }
             messages.extend(self.waiting.pop_front());
         }
-        self.show_progress(messages.first().map(|first| first.message.header.queue_offset()));
+        self.offered_offset = messages.first().map(|first| first.message.header.queue_offset());
+        self.show_progress(self.offered_offset);
         self.offered_messages = messages.len();
         let attempts = &self.poller.settler.state.attempts;
         self.has_spare_attempt = messages.first().is_some_and(|first| {
@@ -216,10 +246,16 @@ impl<'a> OrderedQueue<'a> {
             // Another response would only keep the queue from the other consumers again.
             drop(self.poller.settings.receivers.subscribe().wait_for(|receivers| *receivers > 0).await);
         }
+        self.is_early = self.early_deadline.take().is_some_and(|deadline| Instant::now() < deadline);
+        if self.is_early {
+            return self.show_progress(None);
+        }
         let is_with_broker = |record: &LeasedRecord| {
             !record.is_valid(Instant::now()) || matches!(record.outcome().1, Outcome::Retry(_))
         };
         while let Some(record) = self.unsettled.last() {
+            // An early poll may have cleared this, but the queue is still waiting.
+            self.progress.lock().first_unfinished = self.offered_offset;
             if timeout(RECHECK, record.ended()).await.is_ok() {
                 self.unsettled.pop();
             } else if self.unsettled.iter().all(is_with_broker) {
@@ -250,6 +286,7 @@ impl<'a> OrderedQueue<'a> {
             if let Err(stop) = self.pass_next().await {
                 // Later messages must not overtake the one that stopped, so return them all to the broker.
                 self.pace = 1;
+                self.early_deadline = None;
                 self.offered.clear();
                 self.poller.release(mem::take(&mut self.waiting));
                 if stop == Stop::Unseen {
@@ -351,6 +388,10 @@ impl Drop for OrderedQueue<'_> {
 /// A response is sized to be processed in this time, well within the shortest invisible time.
 const PREFETCH_TIME: Duration = Duration::from_secs(1);
 const _: () = assert!(5 * PREFETCH_TIME.as_millis() <= MIN_INVISIBLE_TIME.as_millis());
+/// The poll time of an early poll. It is short because a broker sometimes loses the ack's wake-up, and then
+/// serves the request only when it expires. Brokers expire a POP 50 ms ahead of time (`PopRequest`), which
+/// leaves 20 ms for the acks to arrive.
+pub(super) const EARLY_POLL_TIME: Duration = Duration::from_millis(70);
 /// How often the queue is polled while it waits for a retry, or after its messages were returned for other
 /// consumers.
 const RECHECK: Duration = Duration::from_secs(3);

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     buffer::{LeaseBuffer, Leased},
-    ordered::OrderedQueue,
+    ordered::{EARLY_POLL_TIME, OrderedQueue},
     poller::{Poll, Poller, Popped},
     progress::SourceProgress,
     source::Source,
@@ -73,10 +73,15 @@ impl Poller {
                 continue;
             };
             last_in_route = Instant::now();
-            // A blocked queue is polled only to apply an offset reset, and a trial request only probes for a
-            // backlog. Neither should be held as a long poll.
-            let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
-            let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
+            let usual = match &ordered {
+                // This is short enough for a trial request, too.
+                Some(queue) if queue.is_early() => EARLY_POLL_TIME,
+                // A blocked queue is polled only to apply an offset reset.
+                Some(queue) if queue.is_blocked() => Duration::ZERO,
+                // A trial request only probes for a backlog.
+                _ if credit.is_trial => Duration::ZERO,
+                _ => self.settings.common.poll_time,
+            };
             let attempt_id = ordered.as_ref().map(OrderedQueue::attempt_id).unwrap_or_default();
             let request = Poll {
                 source: &source,
@@ -129,9 +134,10 @@ impl Poller {
         poll: Poll<'_>,
         credit: Credit<'_, LeaseBuffer>,
         backlog: &mut BacklogEstimate,
-        ordered: Option<&mut OrderedQueue<'_>>,
+        mut ordered: Option<&mut OrderedQueue<'_>>,
     ) -> Result<Duration, ReceiveError> {
-        let flight = backlog.depth.begin(Instant::now());
+        let began = Instant::now();
+        let flight = backlog.depth.begin(began);
         let request = async {
             let popped = self.poll(poll, &credit).await?;
             match &ordered {
@@ -147,6 +153,15 @@ impl Poller {
             never = credit.lapse(&poll.starts.group.store.client.bulk, poll.peer) => match never {},
         };
         report_response(poll.monitor, &self.window);
+        if let Some(queue) = &mut ordered {
+            if queue.is_early() && popped.bytes == 0 {
+                // The queue was still blocked, so the response says nothing about its backlog.
+                return Ok(Duration::ZERO);
+            }
+            if popped.rest > 0 && !popped.messages.is_empty() {
+                queue.allow_early_poll(began.elapsed());
+            }
+        }
         self.learn(backlog, flight, &popped);
         // Avoid a busy loop if the broker returns empty responses immediately. After a trial request, the
         // long poll follows without delay.

@@ -77,8 +77,8 @@ impl Figures {
         let rate = Table::new("Messages a second ÷ Java", Topic::with_rates(), Better::Higher).with_rows(
             beside_java(|row, topic| self.rounds(row, topic, RATE)),
             |row| {
-                // Ordered POP takes two round trips where Java's pull takes one.
-                Some(if row.kind == Kind::Pop && row.is_ordered { AtLeast(0.45) } else { RATE_LIMIT })
+                // Ordered POP cannot fetch while its handlers run, or the broker processes its acks.
+                Some(if row.kind == Kind::Pop && row.is_ordered { AtLeast(0.65) } else { RATE_LIMIT })
             },
         );
         let delay = Table::new("p90 ms to the handler ÷ Java", steady(), Better::Lower)
