@@ -412,7 +412,11 @@ impl GroupConsumer {
     }
 
     /// Commits the changed offsets now, without waiting for the [`GroupConsumerBuilder::commit_interval`].
-    /// Returns a result for each of these queues. A failed commit is retried with the next one.
+    /// Returns a result for each of these queues, which is an error unless the broker, or the file of a
+    /// broadcasting member, has stored the offset. A failed commit is retried with the next one.
+    ///
+    /// There is no result for a queue that has left the [`assignment`](Self::assignment), or whose position
+    /// is still being looked up after a start or a [`seek`](Self::seek).
     ///
     /// The committed offset points to a queue's first unfinished message, so a handler cannot commit its own
     /// message.

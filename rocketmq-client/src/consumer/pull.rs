@@ -356,7 +356,8 @@ impl PullConsumer {
     /// Commits offsets now, and returns a result for each queue in the commit.
     ///
     /// A queue is included if its offset has changed, or if its broker was unreachable at some point since
-    /// the last commit. The consumer also does this periodically in the background.
+    /// the last commit. The consumer also does this periodically in the background. A queue has no result
+    /// while its position is still being looked up, after a start or a [`seek`](Self::seek).
     ///
     /// [`OffsetResults::into_complete`] returns an error if the commit failed for any queue. That queue's
     /// offset is included in the next commit.

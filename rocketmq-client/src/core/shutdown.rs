@@ -25,7 +25,8 @@ pub struct ShutdownReport {
     ///
     /// A client's report also counts messages that will be redelivered: those whose handler was cancelled,
     /// whose ack was not confirmed during the shutdown, or that the application still held. For each such
-    /// message, the count includes the later messages in its queue up to the last finished one.
+    /// message, the count includes the later messages in its queue up to the last finished one. A failed
+    /// final commit is not counted here, but as `uncommitted` in the report of the consumer's own `shutdown`.
     ///
     /// When a single producer of a [`Client`](crate::Client) shuts down, a request that was sent before the
     /// bound continues until its response or its deadline, because the connections stay open for the other

@@ -1,6 +1,6 @@
 //! Per-queue errors of offset calls.
 
-use std::fmt;
+use std::{fmt, io, sync::Arc};
 
 use rocketmq_transport::{Certainty, Code, Stage, TransportErrorKind};
 
@@ -44,6 +44,13 @@ pub enum OffsetError {
     /// The offset to commit is negative.
     #[error("the offset {0} is negative")]
     NegativeOffset(i64),
+    /// A consumer did not send its commit, which could have overwritten the progress of another consumer. It
+    /// cannot read the master's offset after an outage, or it is losing the queue.
+    #[error("the commit was withheld: the master cannot be reached, or the consumer is losing the queue")]
+    CommitWithheld,
+    /// The offsets file of a broadcasting member could not be written.
+    #[error("the offsets file could not be written: {0}")]
+    File(Arc<io::Error>),
 }
 
 impl OffsetError {
@@ -59,14 +66,15 @@ impl OffsetError {
         match self {
             // A commit with an unknown outcome is never retried, so the last error decides.
             Self::Operation(error) => certainty(error),
-            Self::DeadlineExpired(OffsetStage::Reading) => Certainty::Unknown,
+            Self::DeadlineExpired(OffsetStage::Reading) | Self::File(_) => Certainty::Unknown,
             Self::DeadlineExpired(OffsetStage::NotStarted | OffsetStage::Queued)
             | Self::Route(_)
             | Self::NoSuchQueue
             | Self::NoSuchBroker
             | Self::InvalidTopic(_)
             | Self::InvalidGroup
-            | Self::NegativeOffset(_) => Certainty::NotSent,
+            | Self::NegativeOffset(_)
+            | Self::CommitWithheld => Certainty::NotSent,
         }
     }
 
@@ -75,7 +83,7 @@ impl OffsetError {
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self {
-            Self::DeadlineExpired(_) | Self::NoSuchBroker => false,
+            Self::DeadlineExpired(_) | Self::NoSuchBroker | Self::CommitWithheld | Self::File(_) => false,
             Self::Operation(error) => is_rejection(error),
             Self::Route(error) => error.is_permanent(),
             Self::NoSuchQueue | Self::InvalidTopic(_) | Self::InvalidGroup | Self::NegativeOffset(_) => true,
@@ -91,7 +99,8 @@ impl OffsetError {
             Self::Operation(error) => error.code_id(),
             Self::Route(error) => error.code_id(),
             Self::NoSuchQueue => "RMQ-C06",
-            Self::NoSuchBroker => "RMQ-C04",
+            Self::NoSuchBroker | Self::CommitWithheld => "RMQ-C04",
+            Self::File(_) => "RMQ-C20",
             Self::InvalidTopic(error) => error.code_id(),
             Self::InvalidGroup | Self::NegativeOffset(_) => "RMQ-C16",
         }
@@ -111,7 +120,9 @@ impl OffsetError {
             | Self::NoSuchBroker
             | Self::InvalidTopic(_)
             | Self::InvalidGroup
-            | Self::NegativeOffset(_) => Stage::Route,
+            | Self::NegativeOffset(_)
+            | Self::CommitWithheld
+            | Self::File(_) => Stage::Route,
         }
     }
 }

@@ -82,6 +82,17 @@ impl<T> OffsetResults<T> {
     }
 }
 
+impl OffsetResults<()> {
+    /// The results of a consumer's commit that took `elapsed`, if not all of them come from brokers.
+    pub(crate) fn of_commit(
+        results: impl Iterator<Item = (MessageQueue, Result<(), OffsetError>)>,
+        elapsed: Duration,
+    ) -> Self {
+        let queues = results.map(|(queue, result)| (queue, result.map(|()| None))).collect();
+        Self::new(elapsed, Outcomes { queues, route: Duration::ZERO, elapsed, announced: None }, drop)
+    }
+}
+
 impl<T> IntoIterator for OffsetResults<T> {
     type Item = (MessageQueue, Result<T, OffsetError>);
     type IntoIter = std::vec::IntoIter<Self::Item>;

@@ -105,6 +105,22 @@ async fn each_member_gets_all_from_its_start_on_and_continues_after_a_restart() 
 }
 
 #[tokio::test]
+async fn a_commit_writes_the_file_or_fails() {
+    let setup = Setup::new().await;
+    let member = started(setup.member("one").commit_interval(Duration::from_secs(3_600))).await;
+    setup.send(0..2).await;
+    expect(&member, 0..2).await;
+    member.commit().await.into_complete().unwrap();
+    assert_eq!(setup.offsets("one"), [1, 1]);
+
+    fs::create_dir(setup.folder.path().join("one.tmp")).unwrap();
+    setup.send(2..4).await;
+    expect(&member, 2..4).await;
+    let error = member.commit().await.into_complete().unwrap_err();
+    assert!(error.failed() == 2 && error.to_string().contains(".tmp file"), "{error}");
+}
+
+#[tokio::test]
 async fn the_start_is_in_the_file_before_a_message_can_be_lost_in_a_crash() {
     let setup = Setup::new().await;
     setup.send(0..2).await;

@@ -1,7 +1,7 @@
 //! A member that returns from an outage, during which another member may have consumed its queues.
 
 use rocketmq_client::{GroupConsumer, QueuePosition};
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::time::sleep;
 
 use crate::support::{
@@ -107,4 +107,22 @@ async fn the_offset_that_choose_start_has_overridden_skips_nothing_after_an_outa
     host.cut();
     sleep(10 * SECOND).await;
     assert_eq!(ack_all(&consumer).await, Vec::from_iter(2..10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_fails_while_the_broker_is_down() {
+    let cluster = Cluster::with(1, 1);
+    let host = cluster.host();
+    let consumer = started(host.member()).await;
+    let delivery = receive(&consumer).await;
+    host.crash();
+    sleep(2 * SECOND).await;
+    delivery.ack();
+    let results = consumer.commit().await;
+    assert!(results.iter().any(|(name, result)| *name == queue(0) && result.is_err()), "{results:?}");
+    assert_eq!(results.into_complete().unwrap_err().certainty(), Certainty::NotSent);
+
+    host.path().refuses_connections = false;
+    consumer.commit().await.into_complete().unwrap();
+    assert_eq!(cluster.committed(0), 1);
 }

@@ -28,8 +28,7 @@ use super::{
 };
 use crate::{
     consumer::offsets::store::Written,
-    message::queue::MessageQueue,
-    offsets::OffsetResults,
+    offsets::{OffsetError, OffsetResults},
     runtime::{
         futures::{BoxFuture, boxed, join_all},
         time::until,
@@ -171,8 +170,9 @@ fn earlier(one: Option<Instant>, other: Instant) -> Instant {
     one.map_or(other, |one| one.min(other))
 }
 
-/// Commits the offsets that have changed, at all brokers.
+/// Commits the offsets that have changed, at all brokers. Each of them gets a result, even if it is not sent.
 pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> {
+    let began = Instant::now();
     let signals = Vec::from_iter(brokers(fetcher).iter().map(|broker| fetcher.broker(broker)));
     let mut locks = Vec::new();
     // The brokers are sorted by name, so concurrent calls lock in the same order and cannot deadlock.
@@ -180,10 +180,15 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
         locks.push(broker.commit_lock.lock().await);
     }
     resets::check(fetcher.queues(|queue| may_overwrite(queue, Scope::Changed))).await;
+    let mut withheld = fetcher.queues(|queue| is_forfeited(queue) && queue.is_committed() == Some(false));
     let commit = Commit::begin(fetcher, |_| true, Scope::Changed);
-    let results = fetcher.store.commit(commit.offsets()).await;
-    commit.end(results.iter().map(|(_, result)| Written::of(result)).collect()).await;
-    results
+    withheld.extend(commit.postponed.iter().cloned());
+    let results = commit.send(fetcher).await;
+    if withheld.is_empty() {
+        return results;
+    }
+    let withheld = withheld.into_iter().map(|queue| (queue.name, Err(OffsetError::CommitWithheld)));
+    OffsetResults::of_commit(results.into_iter().chain(withheld), began.elapsed())
 }
 
 /// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled
@@ -221,16 +226,19 @@ async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
     // An offsets file does not lose commits, so unchanged offsets are not rewritten.
     let scope = if scope == Scope::Regular && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
-    let written = fetcher.store.write(commit.offsets()).await;
-    let is_complete = !written.iter().any(|it| matches!(it, Written::Failed(..))) && !commit.is_postponed;
-    commit.end(written).await;
-    is_complete
+    let is_postponed = !commit.postponed.is_empty();
+    let results = commit.send(fetcher).await;
+    !is_postponed && !results.iter().any(|(_, result)| matches!(Written::of(result), Written::Failed(..)))
+}
+
+/// Whether `queue` may not be committed any more, because that could rewind its next owner.
+fn is_forfeited(queue: &QueueState) -> bool {
+    queue.phase() == Phase::Lost || queue.stored.has_given_up()
 }
 
 /// The offset to commit for `queue`, if a commit with this `scope` includes it.
 fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
-    if queue.phase() == Phase::Lost || queue.stored.has_given_up() {
-        // A commit could rewind the queue's next owner.
+    if is_forfeited(queue) {
         return None;
     }
     let offset = queue.offset()?;
@@ -246,15 +254,15 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
 /// safe, and wakes the task that releases queues.
 struct Commit {
     offsets: Vec<(Queue, i64)>,
-    /// Whether a queue was left out because its offset must first be read from the master.
-    is_postponed: bool,
+    /// The queues that were left out because their offsets must first be read from the master.
+    postponed: Vec<Queue>,
 }
 
 impl Commit {
     fn begin(fetcher: &Arc<Fetcher>, filter: impl Fn(&QueueState) -> bool, scope: Scope) -> Self {
         let mut offsets = Vec::new();
         let mut copies = Vec::new();
-        let mut is_postponed = false;
+        let mut postponed = Vec::new();
         let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
             let has_master = !fetcher.store.lacks_master(&queue.name);
@@ -265,7 +273,7 @@ impl Commit {
                 }
                 if must_wait(state, scope, has_master) {
                     // The commit could overwrite an offset that the consumer has not seen.
-                    is_postponed = true;
+                    postponed.push(queue.clone());
                     state.stored.postpone();
                     return None;
                 }
@@ -277,18 +285,17 @@ impl Commit {
             }
         }
         fetcher.store.copy_to_servers(copies);
-        Self { offsets, is_postponed }
+        Self { offsets, postponed }
     }
 
-    fn offsets(&self) -> Vec<(MessageQueue, i64)> {
-        self.offsets.iter().map(|(queue, offset)| (queue.name.clone(), *offset)).collect()
-    }
-
-    /// Records the results, and asks the broker about a reset for each commit that it ignored.
-    async fn end(self, written: Vec<Written>) {
+    /// Stores the offsets and records the results. Asks the broker about a reset for each commit that it
+    /// ignored.
+    async fn send(self, fetcher: &Fetcher) -> OffsetResults<()> {
+        let offsets = self.offsets.iter().map(|(queue, offset)| (queue.name.clone(), *offset)).collect();
+        let results = fetcher.store.write(offsets).await;
         let mut ignored = Vec::new();
-        for ((queue, offset), written) in self.offsets.iter().zip(written) {
-            queue.update(|state| match written {
+        for ((queue, offset), (_, result)) in self.offsets.iter().zip(results.iter()) {
+            queue.update(|state| match Written::of(result) {
                 Written::Stored => state.stored.confirm(*offset),
                 // A queue that is being given up leaves a reset to its next owner.
                 Written::Ignored if state.phase() != Phase::Active => state.stored.confirm(*offset),
@@ -310,6 +317,7 @@ impl Commit {
         }
         drop(self);
         join_all(ignored.iter().map(resets::ask)).await;
+        results
     }
 }
 

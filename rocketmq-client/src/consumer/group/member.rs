@@ -90,7 +90,7 @@ pub struct GroupShutdownReport {
     /// message counts as `acked` if it finished while the member owned its queue, and as `unconfirmed` if it
     /// finished later. The next owner receives the `stopped` messages.
     pub processed: ConsumerReport,
-    /// Queues whose final offset was committed.
+    /// Queues whose final offset was committed, or superseded by an operator's reset.
     pub committed: usize,
     /// Queues whose offset was not confirmed in time. Messages that were processed may be received again.
     pub uncommitted: usize,

@@ -7,6 +7,7 @@ mod replicas;
 use std::sync::Arc;
 
 use rocketmq_transport::{Certainty, Excerpt, Peer};
+use tokio::time::Instant;
 
 pub(crate) use self::file::OffsetFile;
 use self::replicas::{ReplicaCopies, create_group, is_unknown_group};
@@ -118,32 +119,33 @@ impl OffsetStore {
         None
     }
 
-    /// Stores `offsets`. Failures are logged.
-    pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> SyncBoxFuture<'_, Vec<Written>> {
+    /// Stores `offsets` in the file if there is one, and otherwise at the brokers. Failures are logged.
+    pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> SyncBoxFuture<'_, OffsetResults<()>> {
         boxed_sync(async move {
-            let count = offsets.len();
-            if count == 0 {
-                return Vec::new();
-            }
-            let Some(file) = &self.file else {
-                return self.commit(offsets).await.iter().map(|(_, result)| Written::of(result)).collect();
+            let began = Instant::now();
+            let written = match &self.file {
+                _ if offsets.is_empty() => Ok(()),
+                Some(file) => self.write_file(file, offsets.clone()).await,
+                None => return self.commit(offsets).await,
             };
-            let written = match Arc::clone(file).store(offsets).await {
-                Ok(()) => Written::Stored,
-                Err(error) => {
-                    if self.client.log.is_due(&format!("file {}", self.group)) {
-                        tracing::warn!(
-                            event = "offset_file_write_failed", group = %self.group, file = ?file.path,
-                            %error,
-                            "the offsets file could not be written; messages will be redelivered after a \
-                             restart"
-                        );
-                    }
-                    Written::Failed(Certainty::Unknown, format!("offsets file: {error}").into())
-                }
-            };
-            vec![written; count]
+            let results = offsets.into_iter().map(|(queue, _)| (queue, written.clone()));
+            OffsetResults::of_commit(results, began.elapsed())
         })
+    }
+
+    async fn write_file(
+        &self,
+        file: &Arc<OffsetFile>,
+        offsets: Vec<(MessageQueue, i64)>,
+    ) -> Result<(), OffsetError> {
+        let Err(error) = Arc::clone(file).store(offsets).await else { return Ok(()) };
+        if self.client.log.is_due(&format!("file {}", self.group)) {
+            tracing::warn!(
+                event = "offset_file_write_failed", group = %self.group, file = ?file.path, %error,
+                "the offsets file could not be written; messages will be redelivered after a restart"
+            );
+        }
+        Err(OffsetError::File(Arc::new(error)))
     }
 
     /// Commits `offsets` at the masters, and copies the confirmed offsets to the replicas in the background.
