@@ -8,5 +8,7 @@ mod moved;
 mod pair;
 mod proxy;
 mod proxy_limits;
+#[cfg(feature = "slow")]
+mod renamed;
 mod restarted;
 mod static_topics;

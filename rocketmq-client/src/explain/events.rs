@@ -489,7 +489,9 @@ pub const EVENTS: &[Event] = &[
         name: "broker_identity_unconfirmed",
         title: "another broker may have taken over an address",
         party: NameServer,
-        next: "Bring a name server back. The consumer continues once it has a current route.",
+        next: "Bring a name server back if none responds. If the route lists two brokers at this address, \
+               start the missing one, or restart the name servers one by one to drop its name. With `GET` \
+               on the cluster, a consumer reads the running broker meanwhile.",
     },
     Event {
         name: "long_polls_queued",

@@ -63,7 +63,7 @@ pub(crate) struct TopicRoute {
     #[serde(skip)]
     pub(crate) is_from_proxy: bool,
     /// The addresses, after translation, that a name server lists for several brokers. All but one of those
-    /// brokers have lost the address, and the name server has not noticed yet.
+    /// brokers have lost the address, which a name server does not notice while the address is alive.
     #[serde(skip)]
     pub(crate) disputed_addresses: Vec<Peer>,
 }

@@ -8,7 +8,8 @@ use rocketmq_transport::test_support::LogSink;
 use tokio::time::{sleep, timeout};
 
 use crate::support::{
-    group_network::{Cluster, Fault, GROUP, Host, logged, member, record_of},
+    group_brokers::BROKER_CONFIG,
+    group_network::{Cluster, Fault, GROUP, Host, NAME_SERVER, logged, member, record_of},
     network::{MS, ROUTE},
     values::{MINUTE, SECOND, queue},
 };
@@ -32,15 +33,19 @@ async fn started(host: &Host, is_member: bool) -> AnyConsumer {
 }
 
 async fn started_with(client: ClientBuilder, is_member: bool) -> AnyConsumer {
+    let consumer = built(client, is_member);
+    consumer.start().await.expect("a start");
+    consumer
+}
+
+fn built(client: ClientBuilder, is_member: bool) -> AnyConsumer {
     let client = client.build().expect("valid settings");
     let built = if is_member {
         member(&client).build().map(AnyConsumer::Group)
     } else {
         client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest).build().map(AnyConsumer::Pull)
     };
-    let consumer = built.expect("valid settings");
-    consumer.start().await.expect("a start");
-    consumer
+    built.expect("valid settings")
 }
 
 /// Acks messages until none has arrived for `quiet`, and returns their records.
@@ -105,6 +110,7 @@ async fn a_broker_that_returns_at_its_address_needs_no_name_server() {
 async fn a_broker_that_has_lost_messages_is_read_once_a_name_server_confirms_its_address() {
     let cluster = Cluster::with(1, 20);
     let host = cluster.host();
+    host.fail(BROKER_CONFIG, Fault::Refuse(16, "no permission"));
     let consumer = started(&host, true).await;
     assert_eq!(ack_all(&consumer, 3 * SECOND).await.len(), 20);
     stop_all_servers(&host).await;
@@ -134,7 +140,7 @@ async fn assert_nothing_is_skipped(cluster: &Cluster, host: &Host, consumer: &An
     consumer.shutdown(SECOND).await;
 }
 
-/// The name server lists a dead broker for two minutes. The route that the consumer has looked up during the
+/// The name server keeps listing the dead broker. The route that the consumer has looked up during the
 /// outage is still recent when the other broker starts.
 #[tokio::test(start_paused = true)]
 async fn a_name_server_that_lists_two_brokers_at_one_address_confirms_neither() {
@@ -202,4 +208,70 @@ async fn brokers_that_share_the_address_of_a_proxy_or_a_translation_are_not_stal
             timeout(5 * SECOND, consumer.receive_and_ack()).await.expect("no stall").expect("a message");
         }
     }
+}
+
+/// Broker a runs at the address of b, which is gone but stays listed.
+fn cluster_with_stale_name() -> Cluster {
+    let cluster = cluster();
+    (2..12).for_each(|id| cluster.fill(&queue_of_b(id), 0));
+    cluster.brokers().stop_master("b");
+    cluster.brokers().broker_mut("a").listed_at = Some("b:1");
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_name_at_its_address_does_not_stall_a_broker() {
+    for is_member in [true, false] {
+        let cluster = cluster_with_stale_name();
+        let host = cluster.distant_host();
+        let consumer = built(host.client(), is_member);
+        assert_eq!(ack_all(&consumer, 20 * SECOND).await, (0..200).collect());
+        assert_eq!([cluster.committed(0), cluster.committed(1)], [100; 2]);
+        let asked = host.seen(BROKER_CONFIG).len();
+        // About one request a second, for the topic and for its retry topic.
+        assert!(asked <= 50, "the queues of b do not share their requests: {asked}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_withholds_its_name_is_read_once_it_tells_it_or_the_stale_name_is_gone() {
+    for (fault, is_granted) in [(Fault::Refuse(16, "no permission"), true), (Fault::Lose, false)] {
+        let cluster = cluster_with_stale_name();
+        let host = cluster.distant_host();
+        host.fail(BROKER_CONFIG, fault);
+        let consumer = built(host.client(), true);
+        assert_eq!(ack_all(&consumer, 20 * SECOND).await.len(), 0);
+        if is_granted {
+            host.heal();
+        } else {
+            cluster.brokers().broker_mut("b").is_unlisted = true;
+        }
+        assert_eq!(ack_all(&consumer, 20 * SECOND).await, (0..200).collect());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_needs_no_name_server() {
+    let cluster = Cluster::with(1, 0);
+    cluster.fill(&queue_of_b(0), 0);
+    let leaving = started(&cluster.host(), true).await;
+    let staying = started(&cluster.host(), true).await;
+    sleep(MINUTE).await;
+    cluster.brokers().stop_master(NAME_SERVER);
+    sleep(MINUTE).await;
+    leaving.shutdown(10 * SECOND).await;
+    [queue(0), queue_of_b(0)].iter().for_each(|queue| cluster.fill(queue, 5));
+    assert_eq!(ack_all(&staying, 20 * SECOND).await, (0..10).collect());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_of_the_same_name_in_another_cluster_is_not_read() {
+    let cluster = Cluster::with(1, 0);
+    let host = cluster.host();
+    let consumer = started(&host, true).await;
+    stop_all_servers(&host).await;
+    cluster.brokers().broker_mut("a").cluster = "staging";
+    cluster.fill(&queue(0), 5);
+    host.path().redirects.remove("a:1");
+    assert_eq!(ack_all(&consumer, 20 * SECOND).await.len(), 0);
 }

@@ -408,7 +408,7 @@ impl Brokers {
             END_TRANSACTION => return self.end_transaction(request),
             GROUP_SETTINGS => return self.group_settings(broker, request),
             RUNTIME_INFO => return self.runtime_info(server),
-            BROKER_CONFIG => return with_body(format!("brokerIP1=10.0.0.1\nlistenPort={}\n", server.port)),
+            BROKER_CONFIG => return self.config(server),
             VIEW_MESSAGE if self.shows_records => return self.view(request),
             POP if text(request, "order") == "true" => return self.pop_in_order(broker, request),
             POP => return self.pop(broker, request),

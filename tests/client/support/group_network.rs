@@ -35,6 +35,8 @@ use crate::support::{
 };
 
 pub(crate) const GROUP: &str = "billing";
+/// The name under which the name server can be stopped and restarted like a master.
+pub(crate) const NAME_SERVER: &str = "ns";
 /// A wildcard that matches the code of any request to a broker.
 pub(crate) const ANY: i32 = -1;
 
@@ -377,14 +379,16 @@ impl Host {
 impl Connector for Host {
     fn connect<'a>(&'a self, peer: &'a Peer, _: DialOptions) -> Connecting<'a> {
         Box::pin(async move {
-            let address = self.path().redirects.get(peer.as_str()).copied().unwrap_or(Some(peer.as_str()));
-            let address = address.ok_or(io::ErrorKind::ConnectionRefused)?;
-            let (broker, port) = address.split_once(':').expect("a port");
-            let server = Server { broker: broker.to_owned(), port: port.parse().expect("a number") };
+            let redirect = self.path().redirects.get(peer.as_str()).copied();
+            let server = match redirect {
+                Some(address) => Some(Server::named(address.ok_or(io::ErrorKind::ConnectionRefused)?)),
+                None => self.cluster.brokers().server_at(peer.as_str()),
+            };
             self.cluster.brokers().requests += 1;
             if self.path().is_partitioned {
                 return pending().await;
             }
+            let server = server.ok_or(io::ErrorKind::ConnectionRefused)?;
             if self.path().refuses_connections || self.cluster.brokers().is_down(&server) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }

@@ -9,29 +9,38 @@
 //!
 //! - The server returns the newest message that the consumer has read from that broker.
 //! - A name server lists that broker at the address, and no other.
+//! - The latest route lists that broker at the address, and the server reports that broker's name.
 //!
-//! A name server keeps listing a dead broker for two minutes. A route therefore counts only if it was looked
-//! up after the server was reached, when any new broker at the address has registered too. The exception is
-//! the first use of a broker, whose route has just been looked up.
+//! A name server tracks liveness by address: it lists a dead broker for two minutes, or for as long as
+//! another broker runs at that address. A route alone therefore counts only if it was looked up after the
+//! server was reached, when any new broker at the address has registered too. The exception is the first use
+//! of a broker, whose route has just been looked up.
 
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
+use futures_util::FutureExt;
 use rocketmq_transport::{Certainty, Excerpt, Peer, Transport};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     buffer::{Epoch, StoredMessage},
     fetcher::{Fetcher, Queue},
     request::PullTarget,
-    verified::{Probe, VerifiedBroker},
+    verified::{ProbeResult, VerifiedBroker},
 };
 use crate::{
-    cluster::{brokers::address_check::AddressCheck, time_limit::until_silence},
+    cluster::{
+        brokers::address_check::AddressCheck,
+        requests::optional::optional_call,
+        time_limit::{MAX_SILENCE, until_silence},
+    },
     consumer::{filter::MessageFilter, offsets::search::Origin},
     error::operation::OperationError,
     message::queue::MessageQueue,
     protocol::{
-        operation::server_version,
+        admin::broker_config::GetBrokerConfig,
+        operation::{call, server_version},
         route::{BrokerData, TopicRoute},
     },
     runtime::futures::{BoxFuture, boxed},
@@ -82,7 +91,11 @@ async fn verify(
             connection = transport.generation(peer);
         }
         // Boxed, so that the future of each pull stays small.
-        if !boxed(is_same_broker(fetcher, &verified, queue, peer)).await? {
+        if !boxed(is_same_broker(fetcher, transport, &verified, queue, peer)).await? {
+            return Ok(false);
+        }
+        if transport.generation(peer) != connection {
+            // The connection ended during the check, so the evidence may describe a later server.
             return Ok(false);
         }
     }
@@ -95,6 +108,7 @@ async fn verify(
 /// Looks for evidence that `peer`, which has just been reached, is the queue's broker. Warns without any.
 async fn is_same_broker(
     fetcher: &Arc<Fetcher>,
+    transport: &Transport,
     verified: &VerifiedBroker,
     queue: &MessageQueue,
     peer: &Peer,
@@ -102,7 +116,11 @@ async fn is_same_broker(
     let Fetcher { client, group, .. } = &**fetcher;
     let reached = Instant::now();
     let is_listed = |route: Arc<TopicRoute>| confirms(&route, queue, peer);
-    let error = match has_known_message(fetcher, verified, queue, peer).await {
+    let has_message = match KnownMessage::newest(fetcher, queue.broker()) {
+        Some(known) => verified.message_probe.run(peer, known.is_at(peer)).await,
+        None => Ok(false),
+    };
+    let mut error = match has_message {
         Ok(true) => return Ok(true),
         // The message may have expired, or been lost in a crash.
         Ok(false) => None,
@@ -110,7 +128,23 @@ async fn is_same_broker(
         Err(error) if error.certainty() == Certainty::NotSent => return Err(error),
         Err(error) => Some(error),
     };
-    if client.routes.found_since(queue.shared_topic(), reached).await.is_some_and(is_listed) {
+    let lookup = client.routes.found_since(queue.shared_topic(), reached).shared();
+    // A lookup at a frozen name server can last for over a minute.
+    if timeout(MAX_SILENCE, lookup.clone()).await.ok().flatten().is_some_and(is_listed) {
+        return Ok(true);
+    }
+    // The name servers are down, or list a second broker at the address. The name is asked for last, because
+    // the request needs a cluster permission and its response is large.
+    if let Some(route) = client.routes.cached_whole(queue.topic())
+        && let Some(broker) = listed_at(&route, queue, peer)
+    {
+        match verified.name_probe.run(peer, has_name(transport, peer, broker)).await {
+            Ok(true) => return Ok(true),
+            result => error = result.err().or(error),
+        }
+    }
+    if lookup.await.is_some_and(is_listed) {
+        // The name server was merely slow.
         return Ok(true);
     }
     if client.log.is_due(&format!("identity {group} {peer}")) {
@@ -127,35 +161,22 @@ async fn is_same_broker(
 
 /// Whether `route` lists the queue's broker at `peer`, and no other broker.
 fn confirms(route: &TopicRoute, queue: &MessageQueue, peer: &Peer) -> bool {
-    if route.disputed_addresses.contains(peer) {
-        return false;
-    }
-    let brokers = route.broker_datas.iter().filter(|broker| broker.broker_name == queue.broker());
-    let mut addresses = brokers.flat_map(|broker| broker.broker_addrs.values().flatten());
-    addresses.any(|address| address.parse::<Peer>().is_ok_and(|named| named == *peer))
+    !route.disputed_addresses.contains(peer) && listed_at(route, queue, peer).is_some()
 }
 
-/// Whether `peer` returns the newest message that was read from the queue's broker. False if none was read.
-async fn has_known_message(
-    fetcher: &Arc<Fetcher>,
-    verified: &VerifiedBroker,
-    queue: &MessageQueue,
-    peer: &Peer,
-) -> Result<bool, OperationError> {
-    let began = Instant::now();
-    let Some(known) = KnownMessage::newest(fetcher, queue.broker()) else { return Ok(false) };
-    let mut last_probe = verified.last_probe.lock().await;
-    if let Some(probe) = &*last_probe
-        && probe.peer == *peer
-        && probe.ended_at >= began
-    {
-        // Another task probed the same address while this one was waiting.
-        return probe.has_message.clone();
-    }
-    let has_message = known.is_at(peer).await;
-    *last_probe =
-        Some(Probe { peer: peer.clone(), ended_at: Instant::now(), has_message: has_message.clone() });
-    has_message
+/// The queue's broker, if `route` lists its master or a replica at `peer`.
+fn listed_at<'a>(route: &'a TopicRoute, queue: &MessageQueue, peer: &Peer) -> Option<&'a BrokerData> {
+    let is_peer = |address: &String| address.parse::<Peer>().is_ok_and(|named| named == *peer);
+    let mut brokers = route.broker_datas.iter().filter(|broker| broker.broker_name == queue.broker());
+    brokers.find(|broker| broker.broker_addrs.values().flatten().any(is_peer))
+}
+
+/// Whether the server at `peer` is configured as `broker`. The cluster counts too, because names such as
+/// `broker-a` recur in most clusters.
+async fn has_name(transport: &Transport, peer: &Peer, broker: &BrokerData) -> ProbeResult {
+    let config = call(transport, peer, &GetBrokerConfig, Bytes::new(), optional_call()).await?;
+    Ok(config.get("brokerName") == Some(&broker.broker_name)
+        && config.get("brokerClusterName") == Some(&broker.cluster))
 }
 
 /// A message by which a broker can be recognized.

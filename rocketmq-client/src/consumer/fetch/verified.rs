@@ -21,16 +21,35 @@ pub(super) struct VerifiedBroker {
     first_use: Instant,
     /// The connections that are known to reach the master or a replica of this broker.
     connections: Mutex<Vec<(Peer, PendingRequestOwner)>>,
-    /// Locked during a probe, so that the queues of the broker share one request.
-    pub(super) last_probe: tokio::sync::Mutex<Option<Probe>>,
+    /// Asks a server for a message that the consumer has read before.
+    pub(super) message_probe: SharedProbe,
+    /// Asks a server for its name.
+    pub(super) name_probe: SharedProbe,
 }
 
-/// The result of asking a server for a message that the consumer has read before.
-#[derive(Debug)]
-pub(super) struct Probe {
-    pub(super) peer: Peer,
-    pub(super) ended_at: Instant,
-    pub(super) has_message: Result<bool, OperationError>,
+/// Lets the queues of a broker share one request. It holds the last probe's peer, end and result, and is
+/// locked during a probe.
+#[derive(Debug, Default)]
+pub(super) struct SharedProbe(tokio::sync::Mutex<Option<(Peer, Instant, ProbeResult)>>);
+
+/// Whether a server has proved to be the expected broker.
+pub(super) type ProbeResult = Result<bool, OperationError>;
+
+impl SharedProbe {
+    /// Runs `probe`, unless another task completes one for `peer` meanwhile. Cancel safe.
+    pub(super) async fn run(&self, peer: &Peer, probe: impl Future<Output = ProbeResult>) -> ProbeResult {
+        let began = Instant::now();
+        let mut last = self.0.lock().await;
+        if let Some((probed, ended_at, result)) = &*last
+            && probed == peer
+            && *ended_at >= began
+        {
+            return result.clone();
+        }
+        let result = probe.await;
+        *last = Some((peer.clone(), Instant::now(), result.clone()));
+        result
+    }
 }
 
 impl VerifiedBrokers {
@@ -39,7 +58,8 @@ impl VerifiedBrokers {
         let new = || VerifiedBroker {
             first_use: Instant::now(),
             connections: Mutex::default(),
-            last_probe: tokio::sync::Mutex::default(),
+            message_probe: SharedProbe::default(),
+            name_probe: SharedProbe::default(),
         };
         Arc::clone(self.0.lock().entry(queue.clone().with_id(0)).or_insert_with(|| Arc::new(new())))
     }

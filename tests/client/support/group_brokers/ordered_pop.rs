@@ -21,7 +21,7 @@ pub(super) struct OrderedDelivery {
     /// For each offset in this response, the number of consecutive earlier responses that contained it.
     counts: BTreeMap<usize, usize>,
     /// When each unacked message becomes visible again.
-    unacked: BTreeMap<usize, Instant>,
+    pub(super) unacked: BTreeMap<usize, Instant>,
 }
 
 impl OrderedDelivery {

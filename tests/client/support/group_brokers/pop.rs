@@ -37,6 +37,13 @@ impl Brokers {
         self.leases.iter().filter(|lease| lease.is_counted).count()
     }
 
+    /// The end of the invisible time of `record`, if it was popped and is not acked.
+    pub(crate) fn invisible_until(&self, record: usize) -> Option<Instant> {
+        let queue = &self.queues[&self.log[record].queue];
+        let ordered = queue.delivery.unacked.get(&queue.records.binary_search(&record).ok()?).copied();
+        self.leases.iter().filter(|lease| lease.record == record).map(|lease| lease.until).max().or(ordered)
+    }
+
     /// Whether any message is invisible and may be redelivered.
     pub(crate) fn has_leases(&self) -> bool {
         !self.leases.is_empty()

@@ -14,11 +14,12 @@ use super::{Brokers, Queue, retries::SendBacks, sends::CLUSTER, with_body};
 /// The servers that share a broker name, and their settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Broker {
+    pub(crate) cluster: &'static str,
     pub(crate) has_replica: bool,
     pub(crate) is_master_down: bool,
     /// Whether the name server has removed the broker from all routes.
     pub(crate) is_unlisted: bool,
-    /// The address that the master has registered, if it is not its own.
+    /// The address at which the master listens and has registered, if it is not its own.
     pub(crate) listed_at: Option<&'static str>,
     /// The broker's clock when the cluster was created, in milliseconds since the Unix epoch.
     pub(crate) epoch_ms: i64,
@@ -38,6 +39,7 @@ pub(crate) struct Broker {
 impl Default for Broker {
     fn default() -> Self {
         Self {
+            cluster: CLUSTER,
             has_replica: false,
             is_master_down: false,
             is_unlisted: false,
@@ -58,6 +60,14 @@ impl Default for Broker {
 pub(crate) struct Server {
     pub(crate) broker: String,
     pub(crate) port: u16,
+}
+
+impl Server {
+    /// The server that begins at `address`.
+    pub(crate) fn named(address: &str) -> Self {
+        let (broker, port) = address.split_once(':').expect("a port");
+        Self { broker: broker.to_owned(), port: port.parse().expect("a number") }
+    }
 }
 
 /// When the cluster was created. The brokers' clocks follow paused time from that instant.
@@ -168,7 +178,7 @@ impl Brokers {
         let datas = counts.iter().map(|(name, count)| {
             let perm = if self.broker(name).send_backs == SendBacks::ReadOnly { 4 } else { 6 };
             (
-                json!({"cluster": CLUSTER, "brokerName": name, "brokerAddrs": self.addresses(name)}),
+                json!({"cluster": self.broker(name).cluster, "brokerName": name, "brokerAddrs": self.addresses(name)}),
                 json!({"brokerName": name, "perm": perm, "readQueueNums": count, "writeQueueNums": count}),
             )
         });
@@ -176,14 +186,33 @@ impl Brokers {
         (!counts.is_empty()).then(|| json!({"brokerDatas": brokers, "queueDatas": queues}).to_string())
     }
 
+    /// Like Apache's, the name server tracks liveness by address. A dead master therefore stays listed for as
+    /// long as another broker runs at its address.
     fn addresses(&self, name: &str) -> Value {
-        let Broker { has_replica, is_master_down, master_port, listed_at, .. } = self.broker(name);
-        if let Some(address) = listed_at {
-            return json!({"0": address});
+        let Broker { has_replica, master_port, listed_at, .. } = self.broker(name);
+        let master = listed_at.map_or_else(|| format!("{name}:{master_port}"), str::to_owned);
+        let replica = has_replica.then(|| ("1", format!("{name}:{}", 3 - master_port)));
+        let registered = [("0", master)].into_iter().chain(replica);
+        registered.filter(|(_, address)| self.server_at(address).is_some()).collect()
+    }
+
+    /// The running server at `address`: a master that has moved there, unless the original one still runs.
+    pub(crate) fn server_at(&self, address: &str) -> Option<Server> {
+        let original = Server::named(address);
+        let has_moved = !self.is_replica(&original) && self.broker(&original.broker).listed_at.is_some();
+        if !has_moved && !self.is_down(&original) {
+            return Some(original);
         }
-        let servers = [("0", master_port, !is_master_down), ("1", 3 - master_port, has_replica)];
-        let running = servers.into_iter().filter(|(.., is_running)| *is_running);
-        running.map(|(id, port, _)| (id, format!("{name}:{port}"))).collect()
+        let (name, _) =
+            self.settings.iter().find(|(_, it)| it.listed_at == Some(address) && !it.is_master_down)?;
+        Some(self.master(name))
+    }
+
+    pub(super) fn config(&self, Server { broker, port }: &Server) -> Response {
+        let cluster = self.broker(broker).cluster;
+        with_body(format!(
+            "brokerClusterName={cluster}\nbrokerName={broker}\nbrokerIP1=10.0.0.1\nlistenPort={port}\n"
+        ))
     }
 
     pub(super) fn runtime_info(&self, server: &Server) -> Response {
