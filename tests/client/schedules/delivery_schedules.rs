@@ -18,6 +18,7 @@ mod own_offsets;
 mod process;
 mod producers;
 mod replay;
+mod results;
 mod schedule;
 pub(crate) mod seeded;
 mod simulation;
@@ -27,7 +28,7 @@ use std::{env, time::Duration};
 pub(crate) use self::replay::{replay_command, seeds};
 use self::{
     judge::Violation,
-    replay::check,
+    replay::{check, check_with},
     schedule::{
         Age, Defect, Election, Hazard, Kind, QueueState, Reset, Schedule, Step,
         service::{Backlog, CLICKS, EVENTS, ORDERS, Restart, ServiceStep},
@@ -119,6 +120,23 @@ fn the_judge_finds_a_pop_consumer_without_order() {
     let schedule = Schedule::scripted(Kind::OrderedPop, &[Step::Send(40)]);
     let Outcome { violations, .. } = simulate(&Schedule { defect: Some(Defect::NoOrder), ..schedule });
     assert!(violations.contains_key(&Violation::Order), "{violations:?}");
+}
+
+#[test]
+fn the_results_of_consumers_are_true_in_any_outage() {
+    let schedule = |seed| Schedule { seed, ..Schedule::scripted(Kind::of_seed(seed), &[]) };
+    check_with(results::simulate, seeds(OUTAGE_SCHEDULES).map(schedule));
+}
+
+#[test]
+fn a_healthy_broker_is_read_in_any_outage() {
+    check(seeds(OUTAGE_SCHEDULES).map(Schedule::of_addresses));
+}
+
+/// The brokers swap their addresses and swap them back, all during one route lookup.
+#[test]
+fn a_late_route_does_not_confirm_a_response_from_an_earlier_connection() {
+    check([Schedule::of_addresses(119)]);
 }
 
 fn check_slow_cluster(kinds: [Kind; 2]) {
@@ -507,3 +525,5 @@ fn the_census_finds_a_planted_leak_in_a_service() {
 const MEMBER_SCHEDULES: u64 = 15;
 /// The default number of seeds per kind of consumer.
 const SCHEDULES: u64 = 8;
+/// The default number of seeds of a series in which the seed chooses the kind of consumer.
+const OUTAGE_SCHEDULES: u64 = 21;

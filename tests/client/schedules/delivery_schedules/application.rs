@@ -96,12 +96,15 @@ impl Application {
     /// The offset file for a new broadcasting member. It is a copy of the previous member's file, because a
     /// simulated crash does not release the file lock.
     pub(super) fn offset_file(&self, process: usize) -> PathBuf {
-        let folder = self.folder.get_or_init(|| tempdir().expect("a folder"));
-        let file = |process: usize| folder.path().join(format!("{process}.json"));
+        let file = |process| self.offset_path(process);
         if let Some(last) = (0..process).map(file).rfind(|file| file.exists()) {
             fs::copy(last, file(process)).expect("a copy");
         }
         file(process)
+    }
+
+    pub(super) fn offset_path(&self, process: usize) -> PathBuf {
+        self.folder.get_or_init(|| tempdir().expect("a folder")).path().join(format!("{process}.json"))
     }
 
     pub(super) fn set_fate(&self, message: usize, fate: Fate) {

@@ -62,6 +62,10 @@ pub(super) enum Violation {
     Growth,
     /// Effective resets: an offset reset did not take effect.
     ResetIgnored,
+    /// True results: a call or a report claimed something that the brokers have not done.
+    UntrueResult,
+    /// Healthy brokers are read: a message waited at a running master whose address the consumers know.
+    Unread,
     /// A consumer stopped, failed to start, or did not commit.
     NoProgress,
     /// A broker received a request that no client may send.

@@ -19,9 +19,14 @@ pub(crate) fn seeds(default: u64) -> Range<u64> {
 
 /// Runs all schedules, then panics with a report of every failed schedule.
 pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
+    check_with(simulate, schedules);
+}
+
+/// Like [`check`], with another way to run a schedule.
+pub(super) fn check_with(run: fn(&Schedule) -> Outcome, schedules: impl IntoIterator<Item = Schedule>) {
     let mut failures = Vec::new();
     for schedule in schedules {
-        let outcome = simulate(&schedule);
+        let outcome = run(&schedule);
         outcome.figures.save(schedule.seed, format_args!("{:?}", schedule.kind));
         if schedule.profile == Profile::Service {
             println!("seed {}: {}", schedule.seed, outcome.summary);

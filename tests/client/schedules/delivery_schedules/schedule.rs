@@ -1,5 +1,6 @@
 //! The steps of a simulation, and how a seed chooses them.
 
+pub(super) mod addresses;
 mod members;
 pub(super) mod service;
 mod slow;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use self::service::ServiceStep;
+use self::{addresses::AddressStep, service::ServiceStep};
 use super::limits::Limits;
 use crate::support::{
     group_brokers::{LOCK, SendBacks},
@@ -88,6 +89,12 @@ pub(super) enum Kind {
 impl Kind {
     /// The kinds that differ in how they treat brokers.
     pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
+
+    /// Consecutive seeds cycle through every kind.
+    pub(super) fn of_seed(seed: u64) -> Self {
+        let kinds = [&Self::ALL[..], &[Self::KeyOrderedGroup, Self::OrderedPop, Self::Broadcast]].concat();
+        kinds[seed as usize % kinds.len()]
+    }
 
     /// Whether only one consumer runs at a time, so that a new one replaces it. These kinds also create no
     /// dead letters.
@@ -222,6 +229,7 @@ pub(super) enum Step {
     FullLink(u32),
     /// Waits as `Settle` does, checks for wasted work, and undoes `RoundTrip` and `FullLink`.
     JudgeWaste,
+    Address(AddressStep),
     Service(ServiceStep),
 }
 
@@ -428,7 +436,7 @@ fn ordinary_steps(rng: &mut Rng) -> Vec<Step> {
     }
 }
 
-fn request_faults(rng: &mut Rng) -> [Fault; 4] {
+pub(super) fn request_faults(rng: &mut Rng) -> [Fault; 4] {
     let delay = rng.u32(..5_000) * MS;
     [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)]
 }

@@ -4,6 +4,7 @@
 //! explain. Routes list all brokers even while a master is down, because a group whose only offsets are on an
 //! unlisted broker would look new.
 
+mod addresses;
 mod audit;
 mod control;
 mod elections;
@@ -284,6 +285,7 @@ impl<'a> Simulation<'a> {
             Step::RoundTrip(time) => self.set_round_trip(time),
             Step::FullLink(rate) => self.fill_links(rate),
             Step::JudgeWaste => self.judge_waste().await,
+            Step::Address(step) => self.apply_to_addresses(step).await,
             Step::Service(step) => self.apply_to_service(step).await,
         }
     }
