@@ -262,8 +262,8 @@ impl TransportConfig {
 /// It is retired earlier, which fails no request, if a request times out after the write has stalled for its
 /// whole budget and for `min_silence`.
 ///
-/// A retired connection gives up a blocked frame once no caller waits, and no fully written request awaits
-/// a late response.
+/// A retired connection does not stay open just to finish a frame whose caller has gone. It does for late
+/// responses to fully written requests, and for one-way requests that a paused peer has yet to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RetirePolicy {

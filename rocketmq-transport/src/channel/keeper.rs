@@ -209,12 +209,16 @@ fn finish_draining(
 ) -> bool {
     let counts = connection.shared.table.counts();
     let cause = if reason == RetireReason::Closed { CloseCause::Closed } else { CloseCause::Retired(reason) };
-    // A partly written frame that nobody waits for is not worth its memory and bandwidth. But the peer may
-    // respond to a fully written one. At a closed socket, that response would also cause a reset, which
-    // discards the one-way requests that are still in the socket's buffer.
+    let liveness = &connection.shared.liveness;
+    // Only a fully written request can get a late response without further memory and bandwidth.
     let awaits_late_responses =
-        counts.tombstones > connection.shared.liveness.blocked_calls() && reason != RetireReason::Closed;
-    let is_drained = counts.pending == 0 && !awaits_late_responses;
+        counts.tombstones > liveness.blocked_calls() && reason != RetireReason::Closed;
+    // The peer may only be pausing. Any frame that it sends to a closed socket causes a reset, which discards
+    // the requests that it has not read.
+    let awaits_reading = reason == RetireReason::Silence && liveness.may_hold_oneway();
+    // The writer does not notify the keeper when it resumes.
+    due.add(awaits_reading.then(|| now + LINGER));
+    let is_drained = counts.pending == 0 && !awaits_late_responses && !awaits_reading;
     let drain_until = since.checked_add(connection.shared.config.max_drain);
     if is_drained || drain_until.is_some_and(|until| until <= now) {
         connection.stop(cause, Some(LINGER));

@@ -36,6 +36,14 @@ impl ConnectionShared {
         }
     }
 
+    /// Whether the connection was retired because of the frame that is being written, and no caller is left.
+    #[inline]
+    pub(super) fn has_given_up_write(&self) -> bool {
+        self.liveness.write_abandoned_since().is_some()
+            && matches!(self.table.phase(), Phase::Draining(RetireReason::AbandonedWrite, _))
+            && self.table.pending() == 0
+    }
+
     /// Since when the current write counts against the limit, and why.
     fn hold_up(&self) -> Option<(Instant, RetireReason)> {
         let stalled = self.liveness.write_stalled_since().map(|since| (since, RetireReason::Silence));

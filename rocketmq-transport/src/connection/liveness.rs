@@ -36,6 +36,8 @@ pub(crate) struct Liveness {
     abandoned_since: AtomicU64,
     /// How many partly written frames expect a response, as of the last blocked write.
     blocked_calls: AtomicU64,
+    /// Whether a one-way request was written.
+    has_oneway: AtomicBool,
     /// Notified when the writer becomes blocked.
     blocked: Notify,
     /// The highest version of a response. Negative until one was received.
@@ -70,6 +72,7 @@ impl Liveness {
             blocked_since: AtomicU64::new(0),
             abandoned_since: AtomicU64::new(0),
             blocked_calls: AtomicU64::new(0),
+            has_oneway: AtomicBool::new(false),
             blocked: Notify::new(),
             peer_version: AtomicI32::new(-1),
             last_empty: AtomicU64::new(0),
@@ -210,6 +213,15 @@ impl Liveness {
 
     pub(crate) fn blocked_calls(&self) -> u64 {
         self.blocked_calls.load(Relaxed)
+    }
+
+    pub(crate) fn mark_oneway_written(&self) {
+        self.has_oneway.store(true, Relaxed);
+    }
+
+    /// Whether the socket is full, and may hold one-way requests that were reported as written.
+    pub(crate) fn may_hold_oneway(&self) -> bool {
+        self.has_oneway.load(Relaxed) && self.write_stalled_since().is_some()
     }
 
     /// Whether `version` is higher than the one that is recorded.

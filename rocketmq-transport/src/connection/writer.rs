@@ -117,6 +117,10 @@ impl Writer {
         if self.shared.lanes.poll_closed(cx).is_ready() {
             return Poll::Ready(Err(WriteEnd::Stopped));
         }
+        if self.shared.has_given_up_write() {
+            // The connection only awaits late responses. Leave the bandwidth to its replacement.
+            return Poll::Pending;
+        }
         let now = Instant::now();
         // On a saturated link, further frames would keep the flush from ever ending.
         let polled =
@@ -233,6 +237,9 @@ impl Writer {
         for BatchEntry { record, frame, started, .. } in entries.drain(..complete) {
             if started.is_some() {
                 shared.liveness.mark_frame_finished();
+            }
+            if record.terms.kind == Kind::Oneway {
+                shared.liveness.mark_oneway_written();
             }
             if self.write_report == WriteReport::Offered && record.terms.kind == Kind::Oneway {
                 // This has no effect on a frame that an earlier poll has started.

@@ -3,7 +3,7 @@
 use rocketmq_transport::{
     Certainty, Limit, Stage, TransportError, TransportErrorKind, WriteReport, test_support::settle,
 };
-use tokio::time::{advance, sleep};
+use tokio::time::{advance, sleep, timeout};
 
 use crate::support::*;
 
@@ -126,6 +126,39 @@ async fn a_blocked_connection_stays_open_for_the_late_response_to_a_written_requ
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stalled_connection_with_a_written_oneway_request_stays_open_until_the_peer_reads() {
+    let (client, mut network) = setup(1_000);
+    let mut paused = connected(&client, &mut network).await;
+    client.oneway(within(SECOND)).succeeds().await;
+    client.oneway(within(SECOND).body(vec![1; 4096])).fails().await;
+    sleep(30 * SECOND).await;
+    assert_eq!(client.usage().connections, 1, "any frame of the peer would reset a closed socket");
+    let rest = timeout(2 * SECOND, paused.rest()).await.expect("the connection closes");
+    assert_eq!(rest.frames.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_write_takes_no_bandwidth_while_a_late_response_is_awaited() {
+    let (client, mut network) = setup(1_000);
+    let mut slow = connected(&client, &mut network).await;
+    let error = client.call(within(ms(100)).suspend(30 * SECOND)).fails().await;
+    let request = slow.expect().await;
+    let _large = client.call(within(SECOND).body(vec![1; 100_000]));
+    let behind = client.call(within(60 * SECOND));
+    let mut reads = 0;
+    while timeout(SECOND, slow.read_bytes(1_000)).await.is_ok() {
+        reads += 1;
+        sleep(ms(100)).await;
+    }
+    assert!(reads < 45, "{reads} kB were written");
+    assert_not_started(&behind.fails().await);
+    slow.respond(&request).await;
+    assert!(error.late_answer().unwrap().wait().await.is_some());
+    settle().await;
+    assert_eq!(client.usage().data.bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_write_keeps_the_connection_while_its_caller_waits() {
     let (client, mut network) = setup(64);
     let mut peer = connected(&client, &mut network).await;
@@ -237,8 +270,7 @@ async fn each_oneway_request_that_is_written_over_tls_arrives_after_a_pause() {
         written += u64::from(oneway.ended().await.is_ok());
     }
     let mut received = Vec::new();
-    // The stream ends in the middle of a record.
-    paused.read_to_end(&mut received).await.unwrap_err();
+    paused.read_to_end(&mut received).await.unwrap();
     assert!(written > 0);
     assert!(received.len() as u64 >= written * request().frame_len(0), "{written} are written");
 }
