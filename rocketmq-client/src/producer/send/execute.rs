@@ -16,7 +16,7 @@ use super::{
     retries::Retries,
     routing::{self, Rival, Routing},
     spec::{MessageKind, SendSpec},
-    wait_queues::wait_for_permit,
+    wait_queues::{give_way, wait_for_permit},
 };
 use crate::{
     core::{health::Health, registration::Purpose},
@@ -138,13 +138,8 @@ impl<'s> Execution<'s> {
         if let Some(decision) = decision {
             boxed(retries.allow(spec, decision, routing, history)).await?;
             // A hedged request needs the permit for the attempt that is still in flight.
-            if decision == Decision::GiveWay
-                && rival.is_none()
-                && let Some(permits) = &spec.producer.permits
-            {
-                // The newer sends are waiting for this permit.
-                *permit = None;
-                *permit = Some(boxed(wait_for_permit(spec, permits, history)).await?);
+            if decision == Decision::GiveWay && rival.is_none() {
+                boxed(give_way(spec, permit, routing, history)).await?;
             }
         }
         let attempt = loop {

@@ -78,6 +78,7 @@ impl<'s> BrokerWait<'s> {
             latency.record_answer(self.began, elapsed, now);
             latency.record_heard(now);
             estimates.iter().for_each(|estimate| estimate.record_response(timing));
+            self.latency.measured_time.record_response(timing);
         } else {
             latency.record_no_answer(self.began, now);
             if exchange.outcome.is_ok() {

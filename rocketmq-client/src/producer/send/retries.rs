@@ -162,8 +162,7 @@ impl Retries {
     ) -> Result<(), SendErrorKind> {
         match decision {
             // Giving way is no retry: the send goes on waiting, however little time it has left.
-            Decision::GiveWay
-                if !spec.deadline.is_expired(history.now()) && !spec.producer.member.is_stopped() => {}
+            Decision::GiveWay if !spec.producer.member.is_stopped() => {}
             _ if !spec.may_continue(history.now()) => return Err(history.last_failure()),
             Decision::Resend => {}
             Decision::Next(_) if !self.is_exhausted() => routing.update(),

@@ -1,11 +1,14 @@
 //! How a send waits for a permit or a processor, and how it gives way to newer sends under overload.
 //! `policy/load_shedding.rs` decides when.
 
+use std::time::Duration;
+
 use rocketmq_transport::Stage;
 use tokio::time::{Instant, sleep};
 
 use super::{
     history::History,
+    routing::Routing,
     spec::{MessageKind, SendSpec},
 };
 use crate::{
@@ -26,7 +29,7 @@ pub(super) async fn wait_in_queue<F: Future>(spec: &SendSpec<'_>, join: impl Fn(
         if let Some(output) = until(spec.deadline.capped(patience).at(), join()).await {
             return Some(output);
         }
-        until_in_time(spec).await?;
+        until_in_time(spec, |remaining| latest.fits(spec.request_bytes(), remaining)).await?;
     }
 }
 
@@ -44,19 +47,40 @@ pub(super) async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// Keeps a send that has given way out of its wait queue until a response like the latest would be in time. A
+/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
+pub(super) async fn give_way<'s>(
+    spec: &SendSpec<'s>,
+    permit: &mut Option<SendPermit<'s>>,
+    routing: &Routing<'_>,
+    history: &mut History,
+) -> Result<(), SendErrorKind> {
+    // With `max_in_flight`, the newer sends are waiting for this permit.
+    *permit = None;
+    // Only real responses count here. The timeouts of a pause would keep all sends out of the queue, and then
+    // no request would show that the broker is fast again.
+    let fits = |remaining| {
+        routing.latencies().iter().any(|it| it.measured_time.fits(spec.request_bytes(), remaining))
+    };
+    if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
+        return Err(history.last_failure());
+    }
+    if let Some(permits) = &spec.producer.permits {
+        *permit = Some(wait_for_permit(spec, permits, history).await?);
+    }
+    Ok(())
+}
+
+/// Keeps a send that has given way out of its wait queue until a response `fits` into its remaining time. A
 /// late request would only take capacity from those that can still be confirmed. Returns `None` at the
 /// deadline.
-async fn until_in_time(spec: &SendSpec<'_>) -> Option<()> {
+async fn until_in_time(spec: &SendSpec<'_>, fits: impl Fn(Duration) -> bool) -> Option<()> {
     loop {
         let remaining = spec.deadline.remaining(Instant::now());
         if remaining.is_zero() {
             return None;
         }
         // A one-way send needs no response, and none might ever come to lower the estimate.
-        if spec.kind == MessageKind::Oneway
-            || spec.producer.response_time.fits(spec.request_bytes(), remaining)
-        {
+        if spec.kind == MessageKind::Oneway || fits(remaining) {
             return Some(());
         }
         // Poll, so that responses on the fast path need not notify anyone.

@@ -183,6 +183,14 @@ fn sends_move_away_from_a_connection_that_has_died_silently() {
 }
 
 #[test]
+fn a_send_that_cannot_be_written_in_time_does_not_delay_the_next_round() {
+    let flow = Flow { body_bytes: 200_000, pace: Pace::Rounds(2, 3 * SECOND), ..Flow::small(MS) };
+    let mix = Mix { length: 60 * SECOND, round_trip: 50 * MS, ..Mix::scripted(Shape::Uploads, [flow]) };
+    // The link has time for one send of each round. The first round has no estimate yet, and spoils the second.
+    assert_fails_at_most(21, &Mix { bandwidth: Some(100_000), ..mix });
+}
+
+#[test]
 fn short_timeouts_leave_a_dead_connection_after_a_second() {
     let large = Flow { timeout: 500 * MS, body_bytes: 100_000, ..Flow::small(50 * MS) };
     for flow in [large, Flow { method: Method::Oneway, body_bytes: 10_000, ..large }] {

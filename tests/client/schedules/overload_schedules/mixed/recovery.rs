@@ -130,7 +130,7 @@ fn suspended(time: Duration, flows: impl Into<Vec<Flow>>) -> Mix {
 }
 
 #[test]
-fn a_producer_tells_the_truth_and_recovers_from_any_fault() {
+fn a_producer_tells_the_truth_and_recovers_from_any_trouble() {
     check(seeds(16).map(draw).flat_map(|mix| {
         let length = mix.event_at + mix.flows[0].timeout;
         [Mix { shape: Shape::Shutdown, length, ..mix.clone() }, mix]

@@ -120,16 +120,16 @@ async fn run(mix: &Mix) -> Run {
     };
     let (calls, (), shutdown) = tokio::join!(flows, event, shutdown);
     let is_flushed = load.producer.flush().await.is_ok();
-    let (flows, later_connections) = lock(&load.made)
-        .iter()
-        .map(|(flow, connections)| (*flow, cluster.connections() - connections))
-        .unzip();
     let mut calls = Vec::from_iter(calls.into_iter().flatten());
     calls.sort_by_key(|call| call.number);
     // A request from the last calls may still be in transit.
     sleep(MINUTE).await;
     let exchanges = host.path().exchanges.take().expect("the path records them");
     add_requests(&mut calls, &exchanges, start, mix.round_trip / 2);
+    let (flows, later_connections) = lock(&load.made)
+        .iter()
+        .map(|(flow, connections)| (*flow, cluster.connections() - connections))
+        .unzip();
     let is_stored_late = join_all(calls.iter().map(is_stored_late)).await;
     Run { calls, flows, later_connections, is_stored_late, is_flushed, shutdown }
 }
