@@ -40,7 +40,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
-      - run: tests/platforms lowest
+      - run: tests/scripts/platforms lowest
 
   advisories:
     runs-on: ubuntu-latest
@@ -48,7 +48,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install
-      - run: python3 -m pip install --require-hashes --no-deps --target target/tools --requirement tests/tools.txt
+      - run: python3 -m pip install --require-hashes --no-deps --target target/tools --requirement tests/scripts/tools.txt
       - run: target/tools/bin/cargo-deny check advisories
 
   # As root on Debian, tests/run installs what it needs.
@@ -72,7 +72,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [tests/run --all, tests/versions/run, tests/soak/run, tests/week, tests/fuzz/run, tests/mutants/run, tests/platforms]
+        command: [tests/run --all, tests/versions/run, tests/soak/run, tests/scripts/week, tests/fuzz/run, tests/mutants/run, tests/scripts/platforms]
     runs-on: ubuntu-latest
     container: { image: "rust:bookworm", options: --init }
     timeout-minutes: 240
@@ -91,6 +91,6 @@ jobs:
         with:
           go-version: stable
           cache: false
-      - if: matrix.command == 'tests/platforms'
+      - if: matrix.command == 'tests/scripts/platforms'
         run: apt-get install -y --no-install-recommends wine wine64 gcc-mingw-w64-x86-64-win32
       - run: ${{ matrix.command }}

@@ -1,5 +1,6 @@
-//! The simulation. It is a separate test binary, so that `cargo test` need not build it and `tests/week` can
-//! optimise it. `tests/compare` also builds it against earlier releases, so it uses only API that they have.
+//! The simulation. It is a separate test binary, so that `cargo test` need not build it and
+//! `tests/scripts/week` can optimise it. `tests/scripts/compare` also builds it against earlier releases, so
+//! it uses only API that they have.
 
 mod schedules {
     pub(crate) mod delivery_schedules;

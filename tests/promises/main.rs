@@ -1,5 +1,5 @@
-//! Prints the features and log fields of the workspace in the current folder, one per line. `tests/api`
-//! checks that today's list includes the list of each release.
+//! Prints the features and log fields of the workspace in the current folder, one per line.
+//! `tests/scripts/api` checks that today's list includes the list of each release.
 
 mod log_calls;
 

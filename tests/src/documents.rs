@@ -95,7 +95,7 @@ documents! {
     GridMethod = "tests/bench/src/grid/method.md",
     GroupMethod = "tests/bench/src/groups/method.md",
     TroubleMethod = "tests/bench/src/trouble/method.md",
-    Golden = "tests/golden/README.md",
+    Golden = "tests/fixtures/golden/README.md",
 }
 
 #[cfg(test)]
@@ -169,19 +169,23 @@ mod tests {
 
     #[test]
     fn the_readme_of_the_tests_has_a_row_for_each_entry_of_its_folder() {
-        for entry in fs::read_dir(root().join("tests")).expect("a folder") {
-            let entry = entry.expect("a file");
-            let slash = if entry.path().is_dir() { "/" } else { "" };
-            let name = format!("{}{slash}", entry.file_name().display());
-            let has_row = include_str!("../README.md").contains(&format!("\n| `{name}` |"));
-            assert!(has_row || name == "README.md" || name.starts_with('.'), "{name}");
+        let folders = ["", "scripts/", "fixtures/"];
+        for folder in folders {
+            for entry in fs::read_dir(root().join("tests").join(folder)).expect("a folder") {
+                let entry = entry.expect("a file");
+                let slash = if entry.path().is_dir() { "/" } else { "" };
+                let name = format!("{folder}{}{slash}", entry.file_name().display());
+                let has_row = include_str!("../README.md").contains(&format!("\n| `{name}` |"));
+                let is_hidden = name[folder.len()..].starts_with('.');
+                assert!(has_row || is_hidden || name == "README.md" || folders.contains(&&*name), "{name}");
+            }
         }
     }
 
     /// The Apache suite runs those files.
     #[test]
     fn the_guide_prints_the_recipes_that_are_tested() {
-        for entry in fs::read_dir(root().join("tests/recipes")).expect("a folder") {
+        for entry in fs::read_dir(root().join("tests/fixtures/recipes")).expect("a folder") {
             let path = entry.expect("a file").path();
             let block = format!("```rust\n{}```", fs::read_to_string(&path).expect("a text"));
             assert!(documents().any(|(_, text)| text.contains(&block)), "{}", path.display());

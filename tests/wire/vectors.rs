@@ -1,4 +1,4 @@
-//! The vector files in `tests/golden`.
+//! The vector files in `tests/fixtures/golden`.
 
 use rocketmq_transport::HeaderEncoding;
 
@@ -46,8 +46,8 @@ impl Vector {
 
 pub(crate) fn all() -> Vec<Vector> {
     let files = [
-        (Release::V4_9_7, include_str!("../golden/vectors-4.9.7.tsv")),
-        (Release::V5_5_0, include_str!("../golden/vectors-5.5.0.tsv")),
+        (Release::V4_9_7, include_str!("../fixtures/golden/vectors-4.9.7.tsv")),
+        (Release::V5_5_0, include_str!("../fixtures/golden/vectors-5.5.0.tsv")),
     ];
     files.into_iter().flat_map(|(release, rows)| rows.lines().map(move |row| parse(release, row))).collect()
 }

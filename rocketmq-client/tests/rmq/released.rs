@@ -302,7 +302,7 @@ const KEYWORDS: &[&str] = &[
     ".level",
     ".target",
 ];
-/// Whether a log line has these depends on timing. `tests/api` checks the names of all log fields.
+/// Whether a log line has these depends on timing. `tests/scripts/api` checks the names of all log fields.
 const OPTIONAL_LOG_FIELDS: &[&str] = &[
     "route_ms",
     "admission_ms",

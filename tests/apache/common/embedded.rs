@@ -19,8 +19,8 @@ async fn java_clients_of_version_four_work_with_the_embedded_broker() {
     assert_served("4.9.7").await;
 }
 
-/// Runs the checks of `tests/java/Clients.java`, and then reads from the embedded broker what the Java client
-/// has sent.
+/// Runs the checks of `tests/fixtures/java/Clients.java`, and then reads from the embedded broker what the
+/// Java client has sent.
 async fn assert_served(version: &'static str) {
     let topics = ["sent", "pulled", "polled", "shared", "ordered"];
     let builder = topics.iter().fold(EmbeddedBroker::builder(), |builder, topic| builder.topic(*topic, 1));

@@ -1,5 +1,5 @@
-//! The recipes of the guide, each with a failure and a check of its data. `tests/recipes` has their code, as
-//! the guide prints it.
+//! The recipes of the guide, each with a failure and a check of its data. `tests/fixtures/recipes` has their
+//! code, as the guide prints it.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 mod create_topic {
-    include!("../../recipes/create_topic.rs");
+    include!("../../fixtures/recipes/create_topic.rs");
 
     use rocketmq_client::{EmbeddedBroker, FaultSite};
 
@@ -47,7 +47,7 @@ mod create_topic {
 }
 
 mod sql_filter {
-    include!("../../recipes/sql_filter.rs");
+    include!("../../fixtures/recipes/sql_filter.rs");
 
     use super::{BUDGET, Duration, set_up};
     use crate::group::settings::next;
@@ -75,7 +75,7 @@ mod sql_filter {
 }
 
 mod rate_limit {
-    include!("../../recipes/rate_limit.rs");
+    include!("../../fixtures/recipes/rate_limit.rs");
 
     use rocketmq_client::{Message, SendOptions};
 
@@ -107,7 +107,7 @@ mod rate_limit {
 }
 
 mod price_import {
-    include!("../../recipes/price_import.rs");
+    include!("../../fixtures/recipes/price_import.rs");
 
     use std::collections::{BTreeMap, BTreeSet};
 
@@ -166,7 +166,7 @@ mod price_import {
 }
 
 mod outbox {
-    include!("../../recipes/outbox.rs");
+    include!("../../fixtures/recipes/outbox.rs");
 
     use std::collections::{BTreeMap, BTreeSet};
 

@@ -70,10 +70,11 @@ async fn a_key_selects_the_queue_that_go_selects() {
     use crate::support::setup::BUDGET;
 
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for (topic, module, selector) in
-        [("go-selected", "bench/go", QueueSelector::Go), ("go-sorted", "go/sorted", QueueSelector::GoSorted)]
-    {
-        let program = go_program_of_module(&tests.join("go/select_queues.go"), &tests.join(module));
+    for (topic, module, selector) in [
+        ("go-selected", "bench/go", QueueSelector::Go),
+        ("go-sorted", "fixtures/go/sorted", QueueSelector::GoSorted),
+    ] {
+        let program = go_program_of_module(&tests.join("fixtures/go/select_queues.go"), &tests.join(module));
         let program = program.unwrap_or_else(|error| panic!("{error}"));
         let cluster = pair().lock().await;
         cluster.create_topic(topic, 5).unwrap();

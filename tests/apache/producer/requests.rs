@@ -77,7 +77,7 @@ async fn no_reply_is_refused_while_other_producers_of_the_client_come_and_go() {
     }
 }
 
-/// Runs `tests/java/RequestReply.java`, which requests a reply and then replies.
+/// Runs `tests/fixtures/java/RequestReply.java`, which requests a reply and then replies.
 async fn assert_replied(namesrv: &str, version: &'static str) {
     let client = Client::builder().namesrv(namesrv).build().expect("the settings are valid");
     let namesrv = namesrv.to_owned();

@@ -87,7 +87,7 @@ impl GroupRun {
             #[cfg(feature = "slow")]
             Program::Go => {
                 let program = rocketmq_tests::apache::go_program(
-                    &Path::new(env!("CARGO_MANIFEST_DIR")).join("go/member.go"),
+                    &Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/go/member.go"),
                 );
                 self.spawn(cluster, "go", &program.unwrap_or_else(|error| panic!("{error}")))
             }

@@ -123,7 +123,7 @@ pub(crate) const TOLERANCE: u64 = 3;
 
 const HEAD: &str = "\
 # The instructions of each operation: in the program and everything linked into it, and in the program and the C library.
-# Written by `UPDATE_FIGURES=1 tests/instructions`. `tests/instructions` fails if a count is more than 3 % higher.
+# Written by `UPDATE_FIGURES=1 tests/scripts/instructions`. `tests/scripts/instructions` fails if a count is more than 3 % higher.
 # Record a gain, too: a figure that is too high lets the next rise pass.
 #
 # The counts depend on the compiler, which is pinned, on the bench profile, on Cargo.lock and on the architecture. The cost

@@ -1,5 +1,5 @@
 //! Counts the instructions of the hot operations and compares them with the figures in the repository.
-//! `tests/instructions` builds and starts this program.
+//! `tests/scripts/instructions` builds and starts this program.
 //!
 //! Each operation runs under callgrind twice, with different counts. The difference of the instructions,
 //! divided by the difference of the counts, is the cost of one operation, because set-up and exit are the
@@ -65,7 +65,7 @@ fn check() -> Result<()> {
     Err(format!(
         "instructions per operation:\n{lines}\
         Undo the change that raised a count, or update the figures:\n  \
-        UPDATE_FIGURES=1 tests/instructions"
+        UPDATE_FIGURES=1 tests/scripts/instructions"
     )
     .into())
 }

@@ -515,7 +515,7 @@ fn the_judge_finds_planted_faults_in_a_service() {
 /// A census (a measurement of resource use) takes a simulated hour, so only schedules of a day or more
 /// include one.
 #[test]
-#[ignore = "slow: tests/week has it"]
+#[ignore = "slow: tests/scripts/week has it"]
 fn the_census_finds_a_planted_leak_in_a_service() {
     let steps = [ServiceStep::Census, ServiceStep::Churn(100), ServiceStep::Census].map(Step::Service);
     assert_found_in_service(Defect::LeakedProducers, &steps, Violation::Growth);

@@ -1,4 +1,4 @@
-//! The figures of a run, which `tests/compare` compares between two revisions.
+//! The figures of a run, which `tests/scripts/compare` compares between two revisions.
 
 use std::{env, fmt::Display, fs::File, io::Write, thread, time::Duration};
 

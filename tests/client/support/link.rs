@@ -83,8 +83,9 @@ impl Link {
 
     /// Makes the servers stop reading for `time`, as a suspended process does. They still accept connections.
     ///
-    /// A server's socket takes as many bytes as the client's. The client's socket sends the rest one round trip
-    /// after the pause. As with TCP, that rest is lost if a response first finds the client's socket closed.
+    /// A server's socket takes as many bytes as the client's. The client's socket sends the rest one round
+    /// trip after the pause. As with TCP, that rest is lost if a response first finds the client's socket
+    /// closed.
     pub(crate) fn pause(&self, time: Duration) {
         *self.directions[0].paused_until.lock().expect("no panic") = Some(Instant::now() + time);
     }

@@ -1,7 +1,10 @@
-//! The bytes of `tests/golden`, as seeds.
+//! The bytes of `tests/fixtures/golden`, as seeds.
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
-    read([include_str!("../../golden/vectors-5.5.0.tsv"), include_str!("../../golden/vectors-4.9.7.tsv")])
+    read([
+        include_str!("../../fixtures/golden/vectors-5.5.0.tsv"),
+        include_str!("../../fixtures/golden/vectors-4.9.7.tsv"),
+    ])
 }
 
 pub(crate) fn records() -> Vec<Vec<u8>> {

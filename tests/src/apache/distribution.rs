@@ -99,7 +99,7 @@ pub fn java_program(
     Ok(arguments)
 }
 
-/// Returns the arguments with which `java` runs the program `class` of `tests/java` with the jars of
+/// Returns the arguments with which `java` runs the program `class` of `tests/fixtures/java` with the jars of
 /// `version`, and keeps its files in `home`. Missing files are downloaded and compiled.
 ///
 /// # Errors
@@ -109,8 +109,8 @@ pub fn java_arguments(version: &str, class: &str, home: &Path) -> Result<Vec<Str
     Distribution::fetch(version)?.launch(class, home)
 }
 
-/// Runs the program `class` of `tests/java` with the jars of `version`, and returns its output. Missing files
-/// are downloaded and compiled.
+/// Runs the program `class` of `tests/fixtures/java` with the jars of `version`, and returns its output.
+/// Missing files are downloaded and compiled.
 ///
 /// # Errors
 ///
@@ -164,7 +164,7 @@ fn download(version: &str, pom: &str) -> Result<PathBuf, HarnessError> {
 }
 
 fn source(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("java").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/java").join(name)
 }
 
 /// Returns the folder with the compiled classes of `sources`.

@@ -133,7 +133,7 @@ async fn consume<C: MessageConsumer>(
     assert_eq!(
         client_wall_clock(),
         paused_time,
-        "the wall clock is not paused: use the flags of tests/instructions"
+        "the wall clock is not paused: use the flags of tests/scripts/instructions"
     );
     client.shutdown(TIME_LIMIT).await;
     assert_eq!(run.await.expect("the run ends without an error").acked, count);

@@ -186,7 +186,8 @@ fn sends_move_away_from_a_connection_that_has_died_silently() {
 fn a_send_that_cannot_be_written_in_time_does_not_delay_the_next_round() {
     let flow = Flow { body_bytes: 200_000, pace: Pace::Rounds(2, 3 * SECOND), ..Flow::small(MS) };
     let mix = Mix { length: 60 * SECOND, round_trip: 50 * MS, ..Mix::scripted(Shape::Uploads, [flow]) };
-    // The link has time for one send of each round. The first round has no estimate yet, and spoils the second.
+    // The link has time for one send of each round. The first round has no estimate yet, and spoils the
+    // second.
     assert_fails_at_most(21, &Mix { bandwidth: Some(100_000), ..mix });
 }
 

@@ -26,8 +26,8 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
-    /// Starts the program `class` from `tests/java` with Apache's client 5.5.0. Its output is kept in the
-    /// cluster's subfolder `name`, so each program needs a unique name.
+    /// Starts the program `class` from `tests/fixtures/java` with Apache's client 5.5.0. Its output is kept
+    /// in the cluster's subfolder `name`, so each program needs a unique name.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Records that the classes of Apache RocketMQ have written, see `tests/golden`.
+//! Records that the classes of Apache RocketMQ have written, see `tests/fixtures/golden`.
 
 use std::collections::HashMap;
 

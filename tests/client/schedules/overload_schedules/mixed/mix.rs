@@ -245,7 +245,7 @@ impl Mix {
         self
     }
 
-    /// Names the kind of mix in the list of `tests/compare`.
+    /// Names the kind of mix in the list of `tests/scripts/compare`.
     pub(super) fn label(&self) -> String {
         let Flow { method, timeout, .. } = self.flows[0];
         let event = self.event.map_or_else(String::new, |event| format!(", {event:.1?}"));

@@ -1,5 +1,5 @@
-//! The invariant *as good as new*: once a fault has ended, a producer that lived through it does no worse than
-//! one that never met it.
+//! The invariant *as good as new*: once a fault has ended, a producer that lived through it does no worse
+//! than one that never met it.
 
 use std::time::Duration;
 
