@@ -85,7 +85,7 @@ impl PeerRequestHandler for BrokerRequests {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use rocketmq_transport::{EncodeOptions, Excerpt, FrameLimits, Opaque, Request, decode_frame};
+    use rocketmq_transport::{EncodeOptions, FrameLimits, Opaque, Request, decode_frame};
 
     use super::*;
 
