@@ -239,7 +239,8 @@ async fn a_backlog_takes_one_round_trip_for_each_response_even_if_wake_ups_are_l
         cluster.brokers().version = version;
         cluster.brokers().queue(&queue(0)).loses_wake_ups = loses_wake_ups;
         let (_consumer, calls) = at_full_speed(&remote_host(&cluster)).await;
-        sleep(12 * ROUND_TRIP).await;
+        // Once a second, an ordinary poll takes a second round trip.
+        sleep(14 * ROUND_TRIP).await;
         assert_eq!(lock(&calls).len(), 384, "{version:?}, {loses_wake_ups}");
         assert_eq!(*lock(&calls), first_attempts(384));
     }
@@ -339,4 +340,19 @@ async fn a_shutdown_at_full_speed_hands_the_queue_over_without_a_duplicate() {
         // The broker counts an attempt for the first message that was returned.
         assert!(lock(&after)[1..].iter().all(|(_, attempt)| *attempt == 1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_consumer_does_not_keep_a_queue_from_a_near_one() {
+    let (cluster, calls) = (Cluster::with(1, 2_000), Calls::default());
+    let remote = cluster.host();
+    remote.path().latency = ROUND_TRIP / 2;
+    let _remote = two_handlers_at(&remote, Duration::ZERO, &calls);
+    sleep(3 * SECOND).await;
+    let near = cluster.host();
+    near.path().latency = MS;
+    let _near = two_handlers_at(&near, Duration::ZERO, &calls);
+    // The remote consumer alone would need ten seconds.
+    assert!(within(4 * SECOND, || cluster.committed(0) == 2_000).await, "{}", cluster.committed(0));
+    assert_eq!(*lock(&calls), first_attempts(2_000));
 }

@@ -57,6 +57,10 @@ pub(super) struct OrderedQueue<'a> {
     /// The messages that have not been offered yet.
     waiting: VecDeque<Leased>,
     arrived: Instant,
+    /// The queue offset after the last response's messages.
+    next_offset: Option<i64>,
+    /// Until then, no other consumer is assumed to wait for the queue.
+    alone_until: Option<Instant>,
     /// An early poll follows if all messages of the response have succeeded before this time.
     early_deadline: Option<Instant>,
     /// Whether the current request is an early poll.
@@ -99,6 +103,8 @@ impl<'a> OrderedQueue<'a> {
             offered: Vec::new(),
             waiting: VecDeque::new(),
             arrived: Instant::now(),
+            next_offset: None,
+            alone_until: None,
             early_deadline: None,
             is_early: false,
             pace: 1,
@@ -124,15 +130,21 @@ impl<'a> OrderedQueue<'a> {
         self.is_early
     }
 
-    /// Allows an early poll after a response that took `fetch_time` and reported a backlog, provided that the
-    /// application takes less time than that to process it.
+    /// Allows an early poll after `popped` if the queue has a backlog, and no other consumer waits for it.
     ///
-    /// An ack wakes the held request that expires first, so early polls keep a queue from the group's other
-    /// consumers. A slower application gains more from their help than from the saved round trip.
-    pub(super) fn allow_early_poll(&mut self, fetch_time: Duration) {
-        // The limit ensures that the messages are still invisible. Otherwise a poll that overtakes their acks
-        // would receive them again.
-        self.early_deadline = Some(Instant::now() + fetch_time.min(PREFETCH_TIME));
+    /// An ack wakes the held request that expires first, so early polls would keep the queue from the group's
+    /// other consumers. Only an ordinary poll gives them their turn, so one is made every [`PREFETCH_TIME`].
+    /// That limit also ensures that the messages are still invisible if a poll overtakes their acks.
+    pub(super) fn plan_early_poll(&mut self, popped: &Popped) {
+        let offset = |leased: &Leased| leased.message.header.queue_offset();
+        let (Some(first), Some(last)) = (popped.messages.first(), popped.messages.last()) else { return };
+        if self.next_offset.replace(offset(last).saturating_add(1)) != Some(offset(first)) {
+            // Another consumer may have received the messages in between.
+            self.alone_until = None;
+        } else if !self.is_early {
+            self.alone_until = Some(Instant::now() + PREFETCH_TIME);
+        }
+        self.early_deadline = self.alone_until.filter(|_| popped.rest > 0);
     }
 
     /// The number of messages for which the next request should reserve buffer capacity.

@@ -136,8 +136,7 @@ impl Poller {
         backlog: &mut BacklogEstimate,
         mut ordered: Option<&mut OrderedQueue<'_>>,
     ) -> Result<Duration, ReceiveError> {
-        let began = Instant::now();
-        let flight = backlog.depth.begin(began);
+        let flight = backlog.depth.begin(Instant::now());
         let request = async {
             let popped = self.poll(poll, &credit).await?;
             match &ordered {
@@ -158,9 +157,7 @@ impl Poller {
                 // The queue was still blocked, so the response says nothing about its backlog.
                 return Ok(Duration::ZERO);
             }
-            if popped.rest > 0 && !popped.messages.is_empty() {
-                queue.allow_early_poll(began.elapsed());
-            }
+            queue.plan_early_poll(&popped);
         }
         self.learn(backlog, flight, &popped);
         // Avoid a busy loop if the broker returns empty responses immediately. After a trial request, the
