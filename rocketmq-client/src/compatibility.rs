@@ -48,6 +48,11 @@ impl ServerVersion {
         matches!(self.release(), Some(Release(..5, ..)))
     }
 
+    /// Whether the server is known to keep a queue's first offset when all its messages expire.
+    pub(crate) const fn lists_expired_messages(self) -> bool {
+        matches!(self.release(), Some(Release(..5, ..)))
+    }
+
     pub(crate) fn lacks(self, feature: &'static Feature) -> bool {
         self.require(feature).is_err()
     }

@@ -219,6 +219,12 @@ impl Offsets {
         self.run(OffsetOperation::at_time(time, boundary), queues, position).await
     }
 
+    /// Like [`earliest`](Self::earliest), but passes the expired messages that version 4 still lists. This
+    /// reads messages there as `group`, usually one per queue.
+    pub(crate) async fn first_stored(&self, group: &str, queues: Vec<MessageQueue>) -> OffsetResults<i64> {
+        self.run(OffsetOperation::FirstStored { group: group.into() }, queues, position).await
+    }
+
     /// Returns, for each queue, an offset no greater than the queue's end offset at `time`. Behind a proxy,
     /// this reads one message per queue as `group`.
     pub(crate) async fn end_before(

@@ -32,6 +32,7 @@ pub(super) enum OffsetOperation {
     Earliest,
     Latest,
     AtTime { timestamp_ms: i64, boundary: TimeBoundary },
+    FirstStored { group: Arc<str> },
     EndBefore { time: Instant, group: Arc<str> },
     Committed { group: Arc<str>, otherwise: Uncommitted },
     Commit { group: Arc<str>, offsets: HashMap<MessageQueue, i64> },
@@ -53,16 +54,17 @@ impl OffsetOperation {
     pub(super) const fn group(&self) -> Option<&Arc<str>> {
         match self {
             Self::Earliest | Self::Latest | Self::AtTime { .. } => None,
-            Self::EndBefore { group, .. } | Self::Committed { group, .. } | Self::Commit { group, .. } => {
-                Some(group)
-            }
+            Self::FirstStored { group }
+            | Self::EndBefore { group, .. }
+            | Self::Committed { group, .. }
+            | Self::Commit { group, .. } => Some(group),
         }
     }
 
     /// The name in log lines.
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Earliest => "earliest",
+            Self::Earliest | Self::FirstStored { .. } => "earliest",
             Self::Latest | Self::EndBefore { .. } => "latest",
             Self::AtTime { .. } => "at_time",
             Self::Committed { .. } => "committed",

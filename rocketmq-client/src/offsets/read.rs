@@ -208,6 +208,7 @@ impl QueueReader {
             OffsetOperation::AtTime { timestamp_ms, boundary: TimeBoundary::Upper } => {
                 at.last_until(*timestamp_ms).await.map(Some)
             }
+            OffsetOperation::FirstStored { group } => at.first_stored(&namespace.qualify(group)).await,
             OffsetOperation::EndBefore { time, group } => {
                 at.end_before(*time, &namespace.qualify(group)).await.map(Some)
             }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use rocketmq_client::{Message, TimeBoundary};
+use rocketmq_client::{Message, QueuePosition, TimeBoundary};
 use rocketmq_tests::{
     any_consumer::AnyConsumer,
     apache::{BrokerSpec, ClusterSpec},
@@ -58,6 +58,15 @@ async fn messages_that_have_expired_at_version_four_are_counted_and_do_not_distu
         assert_eq!((skipped, found, inexact.len()), (6, 10, 0), "{}: {inexact:?}", case.name);
     })
     .await;
+    // These messages are no loss after a seek to the oldest stored one.
+    for case in [&emptied[0], &refilled[0]] {
+        let builder = client(&cluster).pull_consumer("latecomer", &*case.name);
+        let consumer = builder.build().unwrap();
+        consumer.seek(case.queues().await, QueuePosition::Earliest);
+        let first = timeout(Duration::from_secs(3), consumer.receive()).await;
+        assert_eq!(first.map(|message| message.unwrap().ack()).is_ok(), case.name.starts_with("refilled"));
+        assert_eq!(consumer.shutdown(BUDGET).await.skipped, 0, "{}", case.name);
+    }
     let moves = log.with_event("position_changed");
     assert!(moves.len() == 4 && moves.iter().all(|it| it.fields["cause"].contains("deleted")), "{moves:?}");
     let page = client(&cluster).admin().read_queue(&emptied[0].queues().await[0], 4).await.unwrap();

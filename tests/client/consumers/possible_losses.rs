@@ -119,26 +119,98 @@ async fn expired_messages_are_counted_whether_or_not_the_broker_moves_its_first_
             assert_eq!(ack_rest(&consumer).await, rest);
             let report = consumer.shutdown(SECOND).await;
             assert_eq!((report.skipped, report.truncated, cluster.committed(0)), expected, "{version:?}");
-            let causes = values(&log, "position_changed", "cause");
-            assert!(causes.len() >= 4 && causes.iter().all(|cause| cause == "deleted"), "{causes:?}");
+            assert_eq!(values(&log, "position_changed", "cause"), ["deleted"; 4]);
+            assert_eq!(values(&log, "position_changed", "offset"), ["4"; 4]);
+            assert_eq!(values(&log, "position_changed", "next_offset"), vec![expired.to_string(); 4]);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_or_a_seek_amid_expired_messages_logs_those_passed_so_far() {
+    for seeks in [false, true] {
+        let log = LogSink::install();
+        let host = after_expiry(Some(VERSION_4_9_7), 20_000, 0).host();
+        host.fail(PULL, Fault::Delay(SECOND));
+        let consumer = host.client().build().unwrap().pull_consumer(GROUP, "orders").build().unwrap();
+        timeout(5 * SECOND, consumer.receive()).await.expect_err("no message");
+        if seeks {
+            consumer.seek([queue(0)], QueuePosition::Latest);
+            sleep(SECOND).await;
+            assert_eq!(log.with_event("position_changed").len(), 1);
+        }
+        let skipped = consumer.shutdown(SECOND).await.skipped;
+        assert!((1_600..19_000).contains(&skipped), "{skipped}");
+        assert_eq!(values(&log, "position_changed", "next_offset"), [(4 + skipped).to_string()]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_expired_before_a_start_or_a_seek_are_no_loss() {
+    for (expired, stored) in [(10, 0), (10, 3), (5_000, 0), (5_000, 3)] {
+        for position in [QueuePosition::Time(UNIX_EPOCH), QueuePosition::Earliest] {
+            let log = LogSink::install();
+            let rest = Vec::from_iter(expired..expired + stored);
+            let cluster = after_expiry(Some(VERSION_4_9_7), expired, stored);
+            cluster.brokers().queue(&queue(0)).committed = None;
+            let consumer = started(cluster.host().member().start(position)).await;
+            assert_eq!(ack_all(&consumer).await, rest);
+            assert_eq!(consumer.shutdown(SECOND).await.skipped, 0, "{position:?}");
+
+            let client = cluster.host().client().build().unwrap();
+            let consumer = client.pull_consumer(GROUP, "orders").build().unwrap();
+            consumer.seek([queue(0)], position);
+            assert_eq!(ack_rest(&consumer).await, rest);
+            assert_eq!(consumer.shutdown(SECOND).await.skipped, 0, "{position:?}");
+            for event in ["position_changed", "start_skips_messages"] {
+                assert!(log.with_event(event).is_empty(), "{event} at {position:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_falls_back_to_the_reported_first_offset_if_pulls_fail() {
+    for fault in [Fault::Refuse(16, "no permission"), Fault::Refuse(2, "busy"), Fault::Lose] {
+        let cluster = after_expiry(Some(VERSION_4_9_7), 10, 3);
+        cluster.brokers().queue(&queue(0)).committed = None;
+        let host = cluster.host();
+        host.fail(PULL, fault);
+        let consumer = host.member().start(QueuePosition::Earliest).build().unwrap();
+        drop(timeout(10 * SECOND, consumer.start()).await);
+        sleep(10 * SECOND).await;
+        assert_eq!(cluster.brokers().queue(&queue(0)).committed, Some(0));
+        host.heal();
+        sleep(MINUTE).await;
+        assert_eq!(ack_all(&consumer).await, [10, 11, 12]);
     }
 }
 
 test_for!([group, pull]: messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master);
 
 async fn messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master<C: Kind>() {
-    for replica_first in [8, 10] {
-        let cluster = after_expiry(Some(VERSION_4_9_7), 0, 10);
+    for replica_first in [1_998, 2_000] {
+        let cluster = after_expiry(Some(VERSION_4_9_7), 0, 2_000);
         cluster.brokers().queue(&queue(0)).replica_first = Some(replica_first);
-        cluster.brokers().queue(&queue(0)).replica_committed = Some(4);
+        cluster.brokers().broker_mut("a").has_replica = true;
+        cluster.brokers().suggests_replicas = true;
+        let consumer = C::at(&cluster, Settings::default());
+        assert_eq!(ack_rest(&consumer).await, Vec::from_iter(4..2_000));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_master_the_expired_messages_of_an_old_replica_are_passed_and_reported() {
+    for expired in [10, 5_000] {
+        let log = LogSink::install();
+        let cluster = after_expiry(Some(VERSION_4_9_7), expired, 2);
         cluster.brokers().broker_mut("a").has_replica = true;
         cluster.brokers().broker_mut("a").is_master_down = true;
-        let consumer = C::at(&cluster, Settings::default());
-        let mut received = ack_rest(&consumer).await;
-        cluster.brokers().broker_mut("a").is_master_down = false;
-        received.extend(ack_rest(&consumer).await);
-        assert_eq!(received, Vec::from_iter(4..10));
+        let builder = cluster.host().client().build().unwrap().pull_consumer(GROUP, "orders");
+        let consumer = builder.start(QueuePosition::Earliest).read_only().build().unwrap();
+        assert_eq!(ack_rest(&consumer).await, [expired, expired + 1]);
+        assert_eq!(consumer.shutdown(SECOND).await.skipped, expired as u64);
+        assert_eq!(values(&log, "position_changed", "cause"), ["deleted"]);
     }
 }
 
@@ -178,7 +250,7 @@ async fn the_outdated_first_offset_of_an_old_broker_is_not_an_invalid_offset() {
     for policy in [InvalidOffset::Fail, InvalidOffset::Latest] {
         let client = after_expiry(Some(VERSION_4_9_7), 1_000, 2).host().client().build().unwrap();
         let consumer = client.pull_consumer(GROUP, "orders").invalid_offset(policy).build().unwrap();
-        consumer.seek([queue(0)], QueuePosition::Earliest);
+        consumer.seek([queue(0)], QueuePosition::Offset(0));
         assert_eq!(ack_rest(&consumer).await, [1_000, 1_001], "{policy:?}");
     }
 }
@@ -194,7 +266,27 @@ async fn a_search_by_time_passes_expired_messages_in_few_requests_and_without_a_
                 host.client().build().unwrap().offsets().at_time(UNIX_EPOCH, boundary, [queue(0)]).await;
             assert!(log.with_event("time_search_inexact").is_empty());
             assert_eq!(found.into_complete().unwrap()[0].1, expired as i64, "{stored}, {boundary:?}");
-            assert!(host.seen(PULL).len() <= 32);
+            assert!(host.seen(PULL).len() <= 2, "{} pulls", host.seen(PULL).len());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_counts_only_the_stored_messages_that_it_skips_and_needs_few_pulls() {
+    for expired in [0, 1, 799, 800, 801, 1_600, 9_000] {
+        for stored in [0, 1, 2, 3_000] {
+            let cluster = after_expiry(Some(VERSION_4_9_7), expired, stored);
+            cluster.brokers().queue(&queue(0)).committed = None;
+            cluster.brokers().queue(&queue(0)).is_on_disk = true;
+            cluster.brokers().allows_skips = true;
+            let log = LogSink::install();
+            let host = cluster.host();
+            let _consumer = started(host.member().start(QueuePosition::Latest)).await;
+            let passed = Vec::from_iter((stored > 0).then(|| stored.to_string()));
+            assert_eq!(values(&log, "start_skips_messages", "passed"), passed, "{expired}");
+            // Only a long gap before stored messages needs a binary search. One pull is the long poll.
+            let max_pulls = if expired >= 800 && stored > 0 { 16 } else { 3 };
+            assert!(host.seen(PULL).len() <= max_pulls, "{expired}, {stored}");
         }
     }
 }

@@ -149,6 +149,26 @@ impl<'a> QueueOffsets<'a> {
         Ok(expired > Some(0))
     }
 
+    /// The offset of the oldest stored message, or else the end of the queue.
+    ///
+    /// Version 4 may report the offset of an expired message, so its result is checked with pulls as `group`.
+    /// If they fail, the reported offset is returned, which skips no message.
+    pub(crate) fn first_stored<'f>(
+        &'f self,
+        group: &'f str,
+    ) -> BoxFuture<'f, Result<Option<i64>, OperationError>> {
+        boxed(async move {
+            let (reported, version) = self.call::<MinOffset<'_>>(&self.header()).await?;
+            match reported.map_err(unreadable)? {
+                Some(reported @ 0..) if version.lists_expired_messages() => {
+                    let earlier = self.optional().stored_before(group, 0, reported).await;
+                    Ok(Some(earlier.map_or(reported, |earlier| earlier.start)))
+                }
+                reported => Ok(reported),
+            }
+        })
+    }
+
     /// The offset of the first message that was stored at `time_ms` or later, or else the end of the queue.
     pub(crate) fn first_from(&self, time_ms: i64) -> BoxFuture<'_, Result<i64, OperationError>> {
         boxed(async move {
@@ -156,7 +176,7 @@ impl<'a> QueueOffsets<'a> {
             if !version.lacks(Feature::EXACT_SEARCH) {
                 return Ok(named);
             }
-            match self.stored_before(time_ms, named).await {
+            match self.stored_before(TOOLS_GROUP, time_ms, named).await {
                 Ok(earlier) => Ok(earlier.end),
                 Err(error) => {
                     self.accept_inexact(error)?;
@@ -174,7 +194,7 @@ impl<'a> QueueOffsets<'a> {
         if !version.lacks(Feature::UPPER_BOUNDARY) {
             return Ok(named);
         }
-        match self.stored_before(time_ms.saturating_add(1), named).await {
+        match self.stored_before(TOOLS_GROUP, time_ms.saturating_add(1), named).await {
             Ok(earlier) => Ok(earlier.end.saturating_sub(1).max(earlier.start)),
             Err(error) => self.accept_inexact(error).map(|()| named),
         }
@@ -267,8 +287,13 @@ impl<'a> QueueOffsets<'a> {
     }
 
     /// Returns the offset range of the messages stored before `time_ms`. Finds its end by reading single
-    /// messages: an exponential search from `near`, then a binary search.
-    fn stored_before(&self, time_ms: i64, near: i64) -> BoxFuture<'_, Result<Range<i64>, OperationError>> {
+    /// messages as `group`: an exponential search from `near`, then a binary search.
+    fn stored_before<'f>(
+        &'f self,
+        group: &'f str,
+        time_ms: i64,
+        near: i64,
+    ) -> BoxFuture<'f, Result<Range<i64>, OperationError>> {
         boxed(async move {
             let mut first = 0;
             let mut low = 0;
@@ -276,17 +301,25 @@ impl<'a> QueueOffsets<'a> {
             let mut next = near;
             let mut step = 1_i64;
             loop {
-                let (stored_ms, queue) = self.store_time(TOOLS_GROUP, next).await?;
+                let (stored_ms, queue) = self.store_time(group, next).await?;
                 // Only some responses show that messages have expired.
                 first = queue.start.max(first);
                 (low, high) = (low.max(first), high.min(queue.end));
+                if stored_ms.is_some() {
+                    // The pull may have passed over expired messages.
+                    next = next.max(queue.start);
+                }
                 match stored_ms {
                     Some(stored_ms) if stored_ms < time_ms => {
                         (low, next) = (low.max(next.saturating_add(1)), next.saturating_add(step));
                     }
                     Some(_) => (high, next) = (high.min(next), next.saturating_sub(step)),
                     // A response proves the expiry of only a limited number of messages, so more may follow.
-                    None if next < first => next = low.saturating_add(step - 1),
+                    // Usually all have expired, so try the last message, and bisect from then on.
+                    None if next < first => {
+                        next = if step == 1 { high.saturating_sub(1) } else { low.midpoint(high) };
+                        step = i64::MAX;
+                    }
                     None => next = next.min(high.saturating_sub(1)).max(low),
                 }
                 if low >= high {
@@ -301,7 +334,7 @@ impl<'a> QueueOffsets<'a> {
     }
 
     /// Returns the store time of the message at `offset` (`None` if out of range), and the queue's offset
-    /// range.
+    /// range. If the broker passes over expired messages and returns the first stored one, its time is used.
     async fn store_time(
         &self,
         group: &str,
@@ -311,6 +344,7 @@ impl<'a> QueueOffsets<'a> {
         let (status, response) =
             pull.read_response(&self.send(pull.request(Bytes::new())).await?.response)?;
         let queue = response.min_offset..response.max_offset;
+        let offset = if matches!(status, PullStatus::Found(_)) { offset.max(queue.start) } else { offset };
         if !queue.contains(&offset) {
             return Ok((None, queue));
         }

@@ -63,6 +63,15 @@ pub(super) struct LossWatch<'a> {
     queue: &'a Queue,
     known: Mutex<KnownMessages>,
     contact: Arc<Contact>,
+    /// The deleted offsets that are counted but not logged yet. Version 4 passes over only 800 per response,
+    /// so the warning waits for the end of the gap.
+    gap: Mutex<Option<Range<i64>>>,
+}
+
+impl Drop for LossWatch<'_> {
+    fn drop(&mut self) {
+        self.log_gap();
+    }
 }
 
 /// What the pulls have seen of the queue since its last seek.
@@ -91,11 +100,13 @@ impl<'a> LossWatch<'a> {
             queue,
             known: Mutex::default(),
             contact: queue.topic().contacts.with(queue.name.shared_broker()),
+            gap: Mutex::default(),
         }
     }
 
     /// Forgets the known messages after a seek. Called before the first pull of each epoch.
     pub(super) fn begin_epoch(&self) {
+        self.log_gap();
         let seek = self.queue.read(|state| state.cursor.seek_epoch());
         let mut known = self.known.lock();
         if known.seek != seek {
@@ -136,7 +147,11 @@ impl<'a> LossWatch<'a> {
         let end = offsets.end.min(response.min_offset);
         // A static topic has unused offsets between its segments, and reports the start of a segment.
         if offsets.start < end && response.offset_delta.is_none() {
-            self.report_deleted(offsets.start, end);
+            self.extend_gap(offsets.start..end);
+        }
+        // The gap ends at a stored message, or at the end of the queue.
+        if offsets.end < response.next_offset || offsets.end >= response.max_offset {
+            self.log_gap();
         }
     }
 
@@ -236,13 +251,25 @@ impl<'a> LossWatch<'a> {
     /// Skips to `next_offset`, because the broker has deleted the messages at `offset`.
     fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
         if self.queue.update(|state| state.cursor.begin_at(epoch, next_offset)) == Some(true) {
-            self.report_deleted(offset, next_offset);
+            self.extend_gap(offset..next_offset);
+            self.log_gap();
         }
     }
 
-    fn report_deleted(&self, offset: i64, next_offset: i64) {
-        self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
-        log_move(&self.queue.fetcher.group, &self.queue.name, Some(offset), next_offset, "deleted");
+    /// Counts the `deleted` offsets. Messages expire in order, so any that a filter has passed over since the
+    /// start of the gap belong to it too.
+    fn extend_gap(&self, deleted: Range<i64>) {
+        let mut gap = self.gap.lock();
+        let gap = gap.get_or_insert(deleted.start..deleted.start);
+        self.queue.fetcher.skipped.fetch_add(deleted.end.abs_diff(gap.end.max(0)), Relaxed);
+        gap.end = deleted.end;
+    }
+
+    fn log_gap(&self) {
+        let gap = self.gap.lock().take();
+        if let Some(gap) = gap {
+            log_move(&self.queue.fetcher.group, &self.queue.name, Some(gap.start), gap.end, "deleted");
+        }
     }
 
     /// Rewinds from `offset` to `next_offset`, or to the first unfinished message if that is earlier.

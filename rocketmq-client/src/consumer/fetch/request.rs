@@ -164,8 +164,13 @@ impl<'a> PullTarget<'a> {
             &completed.clock,
         );
         let (status, response) = request.read_response(&completed.response)?;
+        let first = match self.queue.master() {
+            Some(_) => response.min_offset,
+            // No other server can be read, so the replica may pass over expired messages that it still lists.
+            None => completed.response.require("minOffset").unwrap_or(response.min_offset),
+        };
         // A replica may lack messages that its master has, and then returns a next offset that skips them.
-        let has_offset = (response.min_offset..=response.max_offset).contains(&offset);
+        let has_offset = (first..=response.max_offset).contains(&offset);
         Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))
     }
 }

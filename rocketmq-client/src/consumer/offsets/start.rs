@@ -423,8 +423,8 @@ impl GroupStart {
 
     /// Logs how many stored messages are skipped by starting at `starts`.
     async fn log_passed(&self, starts: &[(MessageQueue, i64)]) {
-        let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0));
-        let firsts = self.store.offsets.earliest(starts.iter().map(|(queue, _)| queue.clone())).await;
+        let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0).cloned());
+        let firsts = self.store.offsets.first_stored(&self.store.group, names(&starts)).await;
         // If a queue's first offset is unknown, the count is an upper bound.
         let counts = starts
             .iter()
@@ -500,6 +500,10 @@ impl StartTime {
     ) -> Result<i64, OffsetError> {
         match position {
             QueuePosition::Latest => self.ends(store, vec![queue.clone()]).await.remove(0),
+            // The master may still have what has expired at a replica, so that is left for pulls to report.
+            QueuePosition::Earliest if !store.lacks_master(queue) => {
+                single(store.offsets.first_stored(&store.group, vec![queue.clone()]).await)
+            }
             QueuePosition::Earliest | QueuePosition::Time(_) | QueuePosition::Offset(_) => {
                 position.find(&store.offsets, queue).await
             }
