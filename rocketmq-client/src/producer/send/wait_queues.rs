@@ -47,19 +47,23 @@ pub(super) async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
+/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline. `fastest_nanos` keeps
+/// the shortest response time that the send has seen here.
 pub(super) async fn give_way<'s>(
     spec: &SendSpec<'s>,
     permit: &mut Option<SendPermit<'s>>,
     routing: &Routing<'_>,
+    fastest_nanos: &mut u64,
     history: &mut History,
 ) -> Result<(), SendErrorKind> {
     // With `max_in_flight`, the newer sends are waiting for this permit.
     *permit = None;
-    // Only real responses count here. The timeouts of a pause would keep all sends out of the queue, and then
-    // no request would show that the broker is fast again.
+    // Judge by the fastest real response. The timeouts and slow responses of a pause would keep all sends out
+    // of the queue, and then no request would show that the broker is fast again.
     let fits = |remaining| {
-        routing.latencies().iter().any(|it| it.measured_time.fits(spec.request_bytes(), remaining))
+        let latest = routing.latencies().iter().map(|it| it.measured_time.nanos_for(spec.request_bytes()));
+        *fastest_nanos = latest.fold(*fastest_nanos, u64::min);
+        Duration::from_nanos(*fastest_nanos) < remaining
     };
     if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
         return Err(history.last_failure());
@@ -73,7 +77,7 @@ pub(super) async fn give_way<'s>(
 /// Keeps a send that has given way out of its wait queue until a response `fits` into its remaining time. A
 /// late request would only take capacity from those that can still be confirmed. Returns `None` at the
 /// deadline.
-async fn until_in_time(spec: &SendSpec<'_>, fits: impl Fn(Duration) -> bool) -> Option<()> {
+async fn until_in_time(spec: &SendSpec<'_>, mut fits: impl FnMut(Duration) -> bool) -> Option<()> {
     loop {
         let remaining = spec.deadline.remaining(Instant::now());
         if remaining.is_zero() {

@@ -167,3 +167,8 @@ fn a_round_that_has_waited_for_a_suspended_broker_is_confirmed() {
     let flow = Flow { body_bytes: 10_000, pace: Pace::Rounds(100, SECOND), ..Flow::small(MS) };
     check([Mix { bandwidth: Some(12_500_000), ..suspended(5 * SECOND, [flow]) }]);
 }
+
+#[test]
+fn the_slow_responses_at_the_end_of_a_suspension_do_not_keep_a_round_waiting() {
+    check([draw(300)]);
+}
