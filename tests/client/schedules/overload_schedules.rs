@@ -84,6 +84,11 @@ fn sends_that_would_be_late_leave_the_permits_to_newer_ones() {
 }
 
 #[test]
+fn large_sends_that_would_be_late_leave_the_link_to_newer_ones() {
+    check([732, 1_996].map(Workload::random_schedule));
+}
+
+#[test]
 fn two_slow_brokers_confirm_each_message_and_get_it_once() {
     check([Schedule::scripted(Trouble::Slow(2_200 * MS), 5 * SECOND)]);
 }

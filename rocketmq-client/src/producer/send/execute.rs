@@ -139,7 +139,7 @@ impl<'s> Execution<'s> {
             boxed(retries.allow(spec, decision, routing, history)).await?;
             // A hedged request needs the permit for the attempt that is still in flight.
             if decision == Decision::GiveWay && rival.is_none() {
-                boxed(give_way(spec, permit, routing, &mut retries.fastest_nanos, history)).await?;
+                boxed(give_way(spec, permit, routing, retries, history)).await?;
             }
         }
         let attempt = loop {

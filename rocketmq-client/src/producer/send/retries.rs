@@ -36,8 +36,8 @@ pub(crate) struct Retries {
     has_adapted_key: bool,
     /// Whether a backoff was already adjusted to fit a final request before the deadline.
     has_had_last_request: bool,
-    /// The shortest response time that the send has seen while it gave way to newer sends.
-    pub(super) fastest_nanos: u64,
+    /// The broker's last response time before a pause that the send has met. `u64::MAX` without one.
+    pub(super) nanos_before_pause: u64,
 }
 
 struct Backoff {
@@ -58,7 +58,7 @@ impl Retries {
             has_reconnected: false,
             has_adapted_key: false,
             has_had_last_request: false,
-            fastest_nanos: u64::MAX,
+            nanos_before_pause: u64::MAX,
         }
     }
 

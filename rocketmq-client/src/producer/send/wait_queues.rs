@@ -8,10 +8,12 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     history::History,
+    retries::Retries,
     routing::Routing,
     spec::{MessageKind, SendSpec},
 };
 use crate::{
+    cluster::brokers::response_time::nanos,
     producer::{
         outcome::error_kind::SendErrorKind,
         state::permits::{SendPermit, SendPermits},
@@ -47,23 +49,26 @@ pub(super) async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline. `fastest_nanos` keeps
-/// the shortest response time that the send has seen here.
+/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
 pub(super) async fn give_way<'s>(
     spec: &SendSpec<'s>,
     permit: &mut Option<SendPermit<'s>>,
     routing: &Routing<'_>,
-    fastest_nanos: &mut u64,
+    retries: &mut Retries,
     history: &mut History,
 ) -> Result<(), SendErrorKind> {
     // With `max_in_flight`, the newer sends are waiting for this permit.
     *permit = None;
-    // Judge by the fastest real response. The timeouts and slow responses of a pause would keep all sends out
-    // of the queue, and then no request would show that the broker is fast again.
     let fits = |remaining| {
-        let latest = routing.latencies().iter().map(|it| it.measured_time.nanos_for(spec.request_bytes()));
-        *fastest_nanos = latest.fold(*fastest_nanos, u64::min);
-        Duration::from_nanos(*fastest_nanos) < remaining
+        let Some(pick) = routing.pick(retries.tried(), None, Instant::now()) else { return true };
+        let latency = &routing.latencies()[pick.index];
+        if latency.lock().heard_at().is_none_or(|at| at.elapsed() >= spec.deadline.budget()) {
+            // The broker is pausing. The timeouts and slow responses of a pause would keep all sends out of
+            // the queue, and then no request would show that the broker is fast again.
+            retries.nanos_before_pause = latency.measured_time.nanos_for(spec.request_bytes());
+        }
+        retries.nanos_before_pause < nanos(remaining)
+            || latency.response_time.fits(spec.request_bytes(), remaining)
     };
     if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
         return Err(history.last_failure());
