@@ -272,7 +272,7 @@ async fn a_search_by_time_passes_expired_messages_in_few_requests_and_without_a_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_group_counts_only_the_stored_messages_that_it_skips_and_needs_few_pulls() {
+async fn a_start_by_time_counts_only_the_stored_messages_that_it_skips_and_needs_few_pulls() {
     for expired in [0, 1, 799, 800, 801, 1_600, 9_000] {
         for stored in [0, 1, 2, 3_000] {
             let cluster = after_expiry(Some(VERSION_4_9_7), expired, stored);
@@ -281,12 +281,15 @@ async fn a_new_group_counts_only_the_stored_messages_that_it_skips_and_needs_few
             cluster.brokers().allows_skips = true;
             let log = LogSink::install();
             let host = cluster.host();
-            let _consumer = started(host.member().start(QueuePosition::Latest)).await;
+            let after_all = QueuePosition::Time(UNIX_EPOCH + u32::MAX * SECOND);
+            let _consumer = started(host.member().start(after_all)).await;
             let passed = Vec::from_iter((stored > 0).then(|| stored.to_string()));
             assert_eq!(values(&log, "start_skips_messages", "passed"), passed, "{expired}");
             // Only a long gap before stored messages needs a binary search. One pull is the long poll.
             let max_pulls = if expired >= 800 && stored > 0 { 16 } else { 3 };
-            assert!(host.seen(PULL).len() <= max_pulls, "{expired}, {stored}");
+            let pulls =
+                host.seen(PULL).into_iter().filter(|it| it.field("consumerGroup").as_deref() == Some(GROUP));
+            assert!(pulls.count() <= max_pulls, "{expired}, {stored}");
         }
     }
 }
@@ -319,4 +322,17 @@ async fn a_new_pop_group_that_may_not_read_or_store_its_offsets_says_that_the_br
         consumer.start().await.unwrap();
         assert_eq!(log.with_message("the broker decides where new queues begin").len(), 1, "request {code}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_at_the_latest_offset_reads_no_old_message() {
+    let cluster = after_expiry(Some(VERSION_4_9_7), 10, 3);
+    cluster.brokers().queue(&queue(0)).committed = None;
+    cluster.brokers().queue(&queue(0)).is_on_disk = true;
+    cluster.brokers().allows_skips = true;
+    let host = cluster.host();
+    let _consumer = started(host.member().start(QueuePosition::Latest)).await;
+    assert_eq!(cluster.committed(0), 13);
+    assert!(host.seen(PULL).iter().all(|it| it.field("queueOffset").as_deref() != Some("0")
+        || it.field("topic").as_deref() != Some("orders")));
 }

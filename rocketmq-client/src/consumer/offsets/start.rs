@@ -232,7 +232,7 @@ impl GroupStart {
         tracing::info!(%queue, group = &*self.store.group, ?position, offset, "a queue without a committed offset begins");
         let is_logged = matches!(self.unstored.lock().get(queue), Some(Some(_)));
         if position != QueuePosition::Earliest && !is_logged {
-            self.log_passed(&[(queue.clone(), offset)]).await;
+            self.log_passed(&[(queue.clone(), offset)], position).await;
         }
         Ok(offset)
     }
@@ -383,7 +383,7 @@ impl GroupStart {
         *self.unstored.lock() = ends;
         self.unstored.lock().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
         let to_store = if self.rule.is_stored { starts.clone() } else { Vec::new() };
-        tokio::join!(self.log_passed(&starts), self.write_starts(to_store));
+        tokio::join!(self.log_passed(&starts, QueuePosition::Latest), self.write_starts(to_store));
     }
 
     async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {
@@ -421,10 +421,17 @@ impl GroupStart {
         }
     }
 
-    /// Logs how many stored messages are skipped by starting at `starts`.
-    async fn log_passed(&self, starts: &[(MessageQueue, i64)]) {
+    /// Logs how many stored messages are skipped by starting at `starts`, the offsets of `position`.
+    async fn log_passed(&self, starts: &[(MessageQueue, i64)], position: QueuePosition) {
         let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0).cloned());
-        let firsts = self.store.offsets.first_stored(&self.store.group, names(&starts)).await;
+        let firsts = match position {
+            // A search by time passes expired messages, which must not look skipped.
+            QueuePosition::Time(_) => {
+                self.store.offsets.first_stored(&self.store.group, names(&starts)).await
+            }
+            // Version 4 may count expired messages here, but reading old ones would delay the start.
+            _ => self.store.offsets.earliest(names(&starts)).await,
+        };
         // If a queue's first offset is unknown, the count is an upper bound.
         let counts = starts
             .iter()
