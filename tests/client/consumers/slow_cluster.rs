@@ -17,7 +17,7 @@ use crate::support::{
     group_brokers::{PullResponses, body_of},
     group_network::{ANY, Cluster, Fault, GROUP, Host, logged, member, record_of, started, within},
     link::Link,
-    network::{MS, SEND, lock},
+    network::{MS, PULL, SEND, lock},
     sweep,
     values::{MINUTE, SECOND, count, queue},
     wall_clock::PausedWallClock,
@@ -253,4 +253,18 @@ async fn an_extension_does_not_wait_behind_copies() {
     let began = Instant::now();
     kept.extend(MINUTE).await.unwrap();
     assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_is_read_although_its_slow_pulls_retire_each_connection() {
+    let _clock = PausedWallClock::enter();
+    let cluster = Cluster::with(8, 0);
+    let host = cluster.distant_host();
+    host.fail(PULL, Fault::DelayResponse(12 * SECOND));
+    let consumer = host.member().build().unwrap();
+    let calls = Calls::default();
+    calls.record(&consumer);
+    sleep(3 * SECOND).await;
+    (0..8).for_each(|id| cluster.fill(&queue(id), 1));
+    assert!(within(3 * MINUTE, || calls.len() >= 8).await, "{} were received", calls.len());
 }

@@ -94,8 +94,9 @@ async fn verify(
         if !boxed(is_same_broker(fetcher, transport, &verified, queue, peer)).await? {
             return Ok(false);
         }
-        if transport.generation(peer) != connection {
-            // The connection ended during the check, so the evidence may describe a later server.
+        if connection.is_some_and(|it| transport.connection_ended(peer, it).now_or_never().is_some()) {
+            // The connection ended during the check, so the evidence may describe a later server. A
+            // retirement does not count, or a very slow broker would never pass.
             return Ok(false);
         }
     }
