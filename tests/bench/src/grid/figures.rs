@@ -272,16 +272,16 @@ mod tests {
     fn a_cell_is_judged_beside_the_listener_of_its_order() {
         let (mut figures, topic) = (Figures::default(), Topic::new(Shape::Hot, 64));
         for row in Row::all() {
-            let requests = if row.kind == Kind::Java && row.is_ordered { 100 } else { 60 };
+            let requests = if row.kind == Kind::Java && row.is_ordered { 100 } else { 70 };
             figures
                 .rates
                 .insert((row, topic), vec![Measurement { requests, wall_ns: 1, ..Measurement::default() }]);
         }
         let checks = figures.checks(&Selection::new(|_| true, |_| true));
         let failures = Vec::from_iter(checks.iter().filter_map(Check::failure));
-        let missed = Vec::from_iter(failures.iter().filter(|it| it.ends_with("but is 0.60")));
+        let missed = Vec::from_iter(failures.iter().filter(|it| it.ends_with("but is 0.70")));
         assert!(missed.len() == 2 && missed[0].contains("group, ordered, hot 64"), "{missed:?}");
-        assert_eq!(figures.text().matches("**0.60**").count(), 2);
+        assert_eq!(figures.text().matches("**0.70**").count(), 2);
     }
 
     #[test]
