@@ -16,7 +16,7 @@ use super::{
     retries::Retries,
     routing::{self, Rival, Routing},
     spec::{MessageKind, SendSpec},
-    wait_queues::{give_way, wait_for_permit},
+    wait_queues::wait_for_permit,
 };
 use crate::{
     core::{health::Health, registration::Purpose},
@@ -139,7 +139,7 @@ impl<'s> Execution<'s> {
             boxed(retries.allow(spec, decision, routing, history)).await?;
             // A hedged request needs the permit for the attempt that is still in flight.
             if decision == Decision::GiveWay && rival.is_none() {
-                boxed(give_way(spec, permit, routing, retries, history)).await?;
+                boxed(retries.give_way(spec, permit, routing, history)).await?;
             }
         }
         let attempt = loop {

@@ -1,6 +1,6 @@
 //! The retry state of one send.
 //!
-//! `execute.rs` calls `decide` after each attempt, and `allow` and `back_off` before the next.
+//! `execute.rs` calls `decide` after each attempt, and `allow`, `give_way` and `back_off` before the next.
 //! `policy/retry.rs` classifies the failures.
 
 use std::{mem, time::Duration};
@@ -9,16 +9,25 @@ use rocketmq_transport::{Code, Stage};
 use tokio::time::Instant;
 
 use super::{
-    exchange::Exchange, feedback::BrokerWait, history::History, payload::Payload, routing::Routing,
+    exchange::Exchange,
+    feedback::BrokerWait,
+    history::History,
+    payload::Payload,
+    routing::Routing,
     spec::SendSpec,
+    wait_queues::{until_in_time, wait_for_permit},
 };
-use crate::producer::{
-    outcome::error_kind::SendErrorKind,
-    policy::{
-        budget::AttemptBudget,
-        plan::{self, MIN_REMAINING},
-        retry::{self, Decision, RetryAfter, WhenUnreachable, is_misdirected, max_pause},
-        select::{Pick, TriedBrokers},
+use crate::{
+    cluster::brokers::response_time::nanos,
+    producer::{
+        outcome::error_kind::SendErrorKind,
+        policy::{
+            budget::AttemptBudget,
+            plan::{self, MIN_REMAINING},
+            retry::{self, Decision, RetryAfter, WhenUnreachable, is_misdirected, max_pause},
+            select::{Pick, TriedBrokers},
+        },
+        state::permits::SendPermit,
     },
 };
 
@@ -37,7 +46,7 @@ pub(crate) struct Retries {
     /// Whether a backoff was already adjusted to fit a final request before the deadline.
     has_had_last_request: bool,
     /// The broker's last response time before a pause that the send has met. `u64::MAX` without one.
-    pub(super) nanos_before_pause: u64,
+    nanos_before_pause: u64,
 }
 
 struct Backoff {
@@ -176,6 +185,36 @@ impl Retries {
                 self.budget.refund();
             }
             Decision::Next(_) | Decision::GiveWay | Decision::Stop => return Err(history.last_failure()),
+        }
+        Ok(())
+    }
+
+    /// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
+    pub(super) async fn give_way<'s>(
+        &mut self,
+        spec: &SendSpec<'s>,
+        permit: &mut Option<SendPermit<'s>>,
+        routing: &Routing<'_>,
+        history: &mut History,
+    ) -> Result<(), SendErrorKind> {
+        // With `max_in_flight`, the newer sends are waiting for this permit.
+        *permit = None;
+        let fits = |remaining| {
+            let Some(pick) = routing.pick(&self.tried, None, Instant::now()) else { return true };
+            let latency = &routing.latencies()[pick.index];
+            if latency.lock().heard_at().is_none_or(|at| at.elapsed() >= spec.deadline.budget()) {
+                // The broker is pausing. The timeouts and slow responses of a pause would keep all sends out
+                // of the queue, and then no request would show that the broker is fast again.
+                self.nanos_before_pause = latency.measured_time.nanos_for(spec.request_bytes());
+            }
+            self.nanos_before_pause < nanos(remaining)
+                || latency.response_time.fits(spec.request_bytes(), remaining)
+        };
+        if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
+            return Err(history.last_failure());
+        }
+        if let Some(permits) = &spec.producer.permits {
+            *permit = Some(wait_for_permit(spec, permits, history).await?);
         }
         Ok(())
     }

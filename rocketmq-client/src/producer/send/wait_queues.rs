@@ -8,12 +8,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     history::History,
-    retries::Retries,
-    routing::Routing,
     spec::{MessageKind, SendSpec},
 };
 use crate::{
-    cluster::brokers::response_time::nanos,
     producer::{
         outcome::error_kind::SendErrorKind,
         state::permits::{SendPermit, SendPermits},
@@ -49,40 +46,10 @@ pub(super) async fn wait_for_permit<'p>(
     Ok(permit)
 }
 
-/// Prepares a send that has left a write queue to rejoin it. Fails at the deadline.
-pub(super) async fn give_way<'s>(
-    spec: &SendSpec<'s>,
-    permit: &mut Option<SendPermit<'s>>,
-    routing: &Routing<'_>,
-    retries: &mut Retries,
-    history: &mut History,
-) -> Result<(), SendErrorKind> {
-    // With `max_in_flight`, the newer sends are waiting for this permit.
-    *permit = None;
-    let fits = |remaining| {
-        let Some(pick) = routing.pick(retries.tried(), None, Instant::now()) else { return true };
-        let latency = &routing.latencies()[pick.index];
-        if latency.lock().heard_at().is_none_or(|at| at.elapsed() >= spec.deadline.budget()) {
-            // The broker is pausing. The timeouts and slow responses of a pause would keep all sends out of
-            // the queue, and then no request would show that the broker is fast again.
-            retries.nanos_before_pause = latency.measured_time.nanos_for(spec.request_bytes());
-        }
-        retries.nanos_before_pause < nanos(remaining)
-            || latency.response_time.fits(spec.request_bytes(), remaining)
-    };
-    if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
-        return Err(history.last_failure());
-    }
-    if let Some(permits) = &spec.producer.permits {
-        *permit = Some(wait_for_permit(spec, permits, history).await?);
-    }
-    Ok(())
-}
-
 /// Keeps a send that has given way out of its wait queue until a response `fits` into its remaining time. A
 /// late request would only take capacity from those that can still be confirmed. Returns `None` at the
 /// deadline.
-async fn until_in_time(spec: &SendSpec<'_>, mut fits: impl FnMut(Duration) -> bool) -> Option<()> {
+pub(super) async fn until_in_time(spec: &SendSpec<'_>, mut fits: impl FnMut(Duration) -> bool) -> Option<()> {
     loop {
         let remaining = spec.deadline.remaining(Instant::now());
         if remaining.is_zero() {
