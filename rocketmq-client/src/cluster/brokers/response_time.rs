@@ -6,7 +6,8 @@ use std::{
 };
 
 /// How long the latest request took from its first byte to its response. Each broker has one for its write
-/// queue, and each producer for the wait queues in which a send has no broker yet.
+/// queue, and each producer for the wait queues in which a send has no broker yet. A broker also keeps one
+/// that ignores timeouts, since those of a pause say nothing about its speed afterwards.
 ///
 /// The values synchronise no other memory, and a lost or mixed sample is harmless, hence `Relaxed`.
 #[derive(Debug, Default)]
