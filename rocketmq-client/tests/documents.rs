@@ -1,5 +1,5 @@
-//! The `rmq` commands, the versions and the bottlenecks in the project's documents. This file is not part of
-//! the package, since the documents are not.
+//! The `rmq` commands, the doctor's findings, the versions and the bottlenecks in the project's documents.
+//! This file is not part of the package, since the documents are not.
 
 #![cfg(feature = "cli")]
 
@@ -44,6 +44,20 @@ fn every_rmq_command_in_the_documents_is_valid() {
         }
     }
     assert!(found >= 3, "only {found}");
+}
+
+#[test]
+fn each_documented_finding_of_the_doctor_is_described_by_its_name() {
+    let page = include_str!("../../docs/reference/rmq.md");
+    let (_, rest) = page.split_once("| about | findings |").unwrap();
+    let (table, _) = rest.split_once("\n\n").unwrap();
+    assert!(table.contains("`stuck-offsets`"), "{table}");
+    for name in table.split('`').skip(1).step_by(2) {
+        let output = Command::new(env!("CARGO_BIN_EXE_rmq")).args(["explain", name]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let entry = String::from_utf8_lossy(&output.stdout);
+        assert!(entry.contains(&format!("{name}: a finding of `rmq doctor`")), "{entry}");
+    }
 }
 
 #[test]

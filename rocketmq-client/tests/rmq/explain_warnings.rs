@@ -1,7 +1,5 @@
 //! `rmq explain` over the warnings that are no failed requests.
 
-use std::fs;
-
 use serde_json::{Value, json};
 
 use crate::process::rmq_with_input;
@@ -168,17 +166,5 @@ async fn an_event_names_its_effect_and_a_step_that_helps() {
     ] {
         let entry = description(name).await;
         assert!(entry.contains(part) && !entry.contains("rmq doctor"), "{entry}");
-    }
-}
-
-#[tokio::test]
-async fn each_documented_finding_of_the_doctor_is_described_by_its_name() {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/rmq.md")).unwrap();
-    let (_, rest) = page.split_once("| about | findings |").unwrap();
-    let (table, _) = rest.split_once("\n\n").unwrap();
-    assert!(table.contains("`stuck-offsets`"), "{table}");
-    for name in table.split('`').skip(1).step_by(2) {
-        let entry = description(name).await;
-        assert!(entry.contains(&format!("{name}: a finding of `rmq doctor`")), "{entry}");
     }
 }
