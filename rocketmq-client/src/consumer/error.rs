@@ -93,7 +93,7 @@ pub enum ReceiveError {
         /// The address of the proxy.
         peer: Peer,
     },
-    /// The consumer group does not exist at a broker: the broker accepts the heartbeat of a
+    /// The consumer group does not exist at a broker: the broker accepts two heartbeats of a
     /// [`GroupConsumer`](crate::GroupConsumer), but does not list it as a member.
     #[error(
         "broker {}: the consumer group {group} does not exist, and is not created automatically",

@@ -1,4 +1,4 @@
-//! Building and shutting down a group member.
+//! Building, starting and shutting down a group member.
 
 use std::{
     future::{pending, poll_fn},
@@ -8,6 +8,7 @@ use std::{
 };
 
 use rocketmq_client::{BuildError, MessageFilter, MessageQueue, QueuePosition, ReceiveError};
+use tempfile::TempDir;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -18,7 +19,7 @@ use crate::support::{
     group_network::{
         ANY, Cluster, Fault, GROUP, Order, ack_all, member, receive, record_of, run, started, within,
     },
-    network::{COMMIT, MS, UNREGISTER},
+    network::{COMMIT, HEARTBEAT, MS, UNREGISTER},
     values::{SECOND, queue},
 };
 
@@ -79,6 +80,49 @@ async fn a_client_has_one_member_of_a_group_at_a_time() {
     receive(&first).await.ack();
     first.shutdown(SECOND).await;
     assert_eq!(ack_all(&started(member(&client)).await).await, [1]);
+}
+
+/// Apache's brokers can lose a registration that arrives while the last member of the group leaves.
+#[tokio::test(start_paused = true)]
+async fn a_lost_registration_is_not_taken_for_a_missing_group() {
+    let folder = TempDir::new().unwrap();
+    for kind in ["concurrent", "ordered", "broadcast"] {
+        let cluster = Cluster::with(1, 2);
+        let host = cluster.host();
+        // The broker responds with success, and registers nothing.
+        host.fail(HEARTBEAT, Fault::RefuseOnce(0));
+        let member = host.member().start(QueuePosition::Earliest);
+        let consumer = started(match kind {
+            "ordered" => member.ordered(),
+            "broadcast" => member.broadcast(folder.path().join("offsets")),
+            _ => member,
+        })
+        .await;
+        assert_eq!(cluster.brokers().ids("a"), [consumer.member_id()], "{kind}");
+        assert_eq!(ack_all(&consumer).await, [0, 1], "{kind}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_group_fails_the_start_without_a_backoff() {
+    let cluster = Cluster::with(1, 2);
+    cluster.brokers().broker_mut("a").lacks_group = true;
+    let (consumer, began) = (cluster.member().build().unwrap(), Instant::now());
+    assert!(matches!(consumer.start().await, Err(ReceiveError::NoSuchGroup { .. })));
+    assert!(began.elapsed() < 100 * MS, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_shuts_down_does_not_repeat_a_lost_registration() {
+    let cluster = Cluster::with(1, 2);
+    let host = cluster.host();
+    host.path().latency = 500 * MS;
+    host.fail(HEARTBEAT, Fault::RefuseOnce(0));
+    let consumer = host.member().build().unwrap();
+    run(&consumer, |_| pending());
+    assert!(within(10 * SECOND, || !host.seen(HEARTBEAT).is_empty()).await);
+    assert!(consumer.shutdown(10 * SECOND).await.left && has_left(&cluster));
+    assert_eq!(host.seen(HEARTBEAT).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

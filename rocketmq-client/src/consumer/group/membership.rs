@@ -43,7 +43,7 @@ pub(super) enum Listing {
     Members(Vec<String>),
     /// The server had forgotten this member, and the others may not be back yet.
     Incomplete,
-    /// The server has confirmed a heartbeat, and still does not list this member.
+    /// The server has confirmed two heartbeats in a row, and still does not list this member.
     NoSuchGroup,
     Failed(OperationError),
 }
@@ -59,6 +59,8 @@ pub(super) struct Membership {
     doubtful_until: Instant,
     /// Whether the server has ever listed this member.
     was_listed: bool,
+    /// How many registering heartbeats the server has accepted since it last listed this member.
+    unlisted_heartbeats: u8,
     /// The lists count as incomplete until then, because the server had forgotten this member.
     complete_at: Instant,
     comparison: Comparison,
@@ -74,6 +76,7 @@ impl Membership {
             next_heartbeat: now,
             doubtful_until: now,
             was_listed: false,
+            unlisted_heartbeats: 0,
             complete_at: now,
             comparison: Comparison::default(),
         }
@@ -91,7 +94,8 @@ impl Membership {
         // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the
         // unregistration.
         while !leave.is_cancelled() {
-            let listing = self.refresh().await.unwrap_or_else(Listing::Failed);
+            let Some(listing) = self.refresh().await.transpose() else { continue };
+            let listing = listing.unwrap_or_else(Listing::Failed);
             let needs_no_list = self.member.is_broadcast() && matches!(listing, Listing::Members(_));
             let pause = match listing {
                 Listing::Failed(_) | Listing::NoSuchGroup => pauses.next(),
@@ -174,7 +178,8 @@ impl Membership {
     }
 
     /// Reads the list of members, and registers this member if it is missing or its heartbeat is due.
-    async fn refresh(&mut self) -> Result<Listing, OperationError> {
+    /// Returns `None` if the registration has to be repeated first.
+    async fn refresh(&mut self) -> Result<Option<Listing>, OperationError> {
         // This comparison must not run between the list and the renewing heartbeat: the connection could
         // change unnoticed meanwhile.
         if self.is_current() && Instant::now() >= self.next_heartbeat {
@@ -188,6 +193,7 @@ impl Membership {
             0 => {
                 self.compare().await;
                 self.send_heartbeat().await?;
+                self.unlisted_heartbeats = self.unlisted_heartbeats.saturating_add(1);
                 if self.was_listed {
                     // The server forgot this member, perhaps in a restart, so others may be missing too.
                     self.complete_at = Instant::now() + RETURN_OF_MEMBERS;
@@ -206,14 +212,18 @@ impl Membership {
             _ => {}
         }
         let is_listed = members.contains(&self.member.id);
-        self.was_listed |= is_listed;
+        if is_listed {
+            self.was_listed = true;
+            self.unlisted_heartbeats = 0;
+        }
         if is_listed && Instant::now() >= self.complete_at {
-            Ok(Listing::Members(members))
+            Ok(Some(Listing::Members(members)))
         } else if !is_listed && self.is_current() {
-            // The server accepted a heartbeat on this connection, but did not register the member.
-            Ok(Listing::NoSuchGroup)
+            // The server accepted a heartbeat on this connection, but did not register the member. That can
+            // also happen to an existing group, if its last member leaves at that moment (`ConsumerManager`).
+            Ok((self.unlisted_heartbeats > 1).then_some(Listing::NoSuchGroup))
         } else {
-            Ok(Listing::Incomplete)
+            Ok(Some(Listing::Incomplete))
         }
     }
 
