@@ -230,11 +230,19 @@ async fn restarting(cluster: &Cluster) {
     };
     let check = async {
         began.notified().await;
-        doctor.run(&format!("-g {name} --watch 4s --stuck-after 1ms")).await
+        let end = Instant::now() + PATIENCE;
+        // If a restart is slow, both snapshots can show the same member, or none. The doctor then has another
+        // finding, but it must never call the group healthy.
+        loop {
+            let report = doctor.run(&format!("-g {name} --watch 4s --stuck-after 1ms")).await;
+            let stuck = steps(&report).find(|step| step["finding"] == "stuck-offsets").map(Value::to_string);
+            if stuck.is_some_and(|it| it.contains("restarted") && it.contains("at offset 0")) {
+                break;
+            }
+            assert!(!findings(&report).is_empty() && Instant::now() < end, "{report}");
+        }
     };
-    let report = tokio::select! { report = check => report, never = crash => never };
-    let offsets = steps(&report).find(|step| step["finding"] == "stuck-offsets").map(Value::to_string);
-    assert!(offsets.is_some_and(|it| it.contains("restarted") && it.contains("at offset 0")), "{report}");
+    tokio::select! { () = check => {}, never = crash => never }
 }
 
 async fn frozen(cluster: &Cluster) {
