@@ -231,8 +231,8 @@ async fn restarting(cluster: &Cluster) {
     let check = async {
         began.notified().await;
         let end = Instant::now() + PATIENCE;
-        // If a restart is slow, both snapshots can show the same member, or none. The doctor then has another
-        // finding, but it must never call the group healthy.
+        // The doctor compares two snapshots of the group. If a restart is slow, both can show the same
+        // member, or none. It then has another finding, but must never call the group healthy.
         loop {
             let report = doctor.run(&format!("-g {name} --watch 4s --stuck-after 1ms")).await;
             let stuck = steps(&report).find(|step| step["finding"] == "stuck-offsets").map(Value::to_string);

@@ -117,6 +117,7 @@ async fn a_member_that_shuts_down_does_not_repeat_a_lost_registration() {
     let cluster = Cluster::with(1, 2);
     let host = cluster.host();
     host.path().latency = 500 * MS;
+    // The broker responds with success, and registers nothing.
     host.fail(HEARTBEAT, Fault::RefuseOnce(0));
     let consumer = host.member().build().unwrap();
     run(&consumer, |_| pending());

@@ -94,6 +94,7 @@ impl Membership {
         // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the
         // unregistration.
         while !leave.is_cancelled() {
+            // A start waits for the first listing, so an unlisted member registers again without a pause.
             let Some(listing) = self.refresh().await.transpose() else { continue };
             let listing = listing.unwrap_or_else(Listing::Failed);
             let needs_no_list = self.member.is_broadcast() && matches!(listing, Listing::Members(_));
@@ -219,8 +220,9 @@ impl Membership {
         if is_listed && Instant::now() >= self.complete_at {
             Ok(Some(Listing::Members(members)))
         } else if !is_listed && self.is_current() {
-            // The server accepted a heartbeat on this connection, but did not register the member. That can
-            // also happen to an existing group, if its last member leaves at that moment (`ConsumerManager`).
+            // The server accepted a heartbeat on this connection, but did not register the member. Either the
+            // group is missing, or the broker lost the registration because the group's last member left at
+            // that moment (Apache's `ConsumerManager`). A second heartbeat tells the two apart.
             Ok((self.unlisted_heartbeats > 1).then_some(Listing::NoSuchGroup))
         } else {
             Ok(Some(Listing::Incomplete))
