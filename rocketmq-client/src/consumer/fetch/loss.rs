@@ -108,7 +108,7 @@ struct KnownMessages {
     /// can remove just the later ones, but it also breaks contact, so `before_pull` rereads `last`.
     checked: Option<StoredMessage>,
     /// Whether the broker refused the check before a pull. The periodic check must then reread `checked`; a
-    /// search by time is not enough.
+    /// search by time is not enough. It is never set while `last` is `None`.
     needs_read: bool,
     /// The server and the time of the last response, if no request has failed since.
     last_response: Option<(Peer, Instant)>,
@@ -180,14 +180,12 @@ impl<'a> LossWatch<'a> {
         known.last_response = Some((server.clone(), now));
         if let Some((first, last)) = bounds {
             known.first_stored_at.get_or_insert(first.stored_at);
+            // A recreated queue starts at offset 0. Before the first messages, there was nothing to lose.
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
-            known.checked = if is_new_queue_possible || known.needs_read {
-                // These messages may come from a recreated topic, which only the next check can rule out.
-                known.checked.or(Some(first))
-            } else {
-                // These are the first messages, or the queue does not start at 0 as a recreated one would.
-                Some(last)
-            };
+            // If there is a doubt, the mark stays behind until the periodic check has removed it.
+            if !is_new_queue_possible && !known.needs_read {
+                known.checked = Some(last);
+            }
             known.last = Some(last);
         }
     }
@@ -384,21 +382,29 @@ impl LossWatch<'_> {
     }
 
     /// Gives a queue that has pulled nothing since `seek` a message to compare with, by reading the message
-    /// just before the pull offset.
+    /// just before the pull offset. Without one, a loss would go unnoticed if the queue grew back to that
+    /// offset before the next pull.
     async fn remember_previous(&self, seek: Option<Epoch>) -> Remembered {
         let offset = match self.queue.read(|state| (state.cursor.next_offset(), state.activity.idle_since)) {
+            // `idle_since` is `None` while a pull is in flight. The puller then waits for a new message.
             Some((Some(next), None)) if next > 0 => next - 1,
-            // No pull is in flight, or no message precedes it.
+            // A queue that is not being pulled, such as a paused one, is left alone until it is. Nothing can
+            // be read if the queue was removed, has no offset yet, or is at offset 0.
             Some(_) | None => return Remembered::NotYet,
         };
+        // A replica may not have the message yet, so this waits until the route has a master.
         let Some(master) = PullTarget::master(self.queue) else { return Remembered::NotYet };
         let sent = Instant::now();
         let Ok((found, _)) = read_message(&master, offset).await else { return Remembered::NotYet };
         if !identity::trusts_pulls(&master, sent).await {
-            // The message may come from another broker's queue.
+            // Another broker may have taken over the address, and have served its own queue with this id.
             return Remembered::NotYet;
         }
+        // `None` if no message is stored there, for example because it has expired. Another read would find
+        // none either, so this still counts as done.
         let found = found.map(|found| StoredMessage::at(offset, found));
+        // `identity` recognizes the broker on a new connection by `last_read`. A message that a pull has put
+        // there stays. A seek does not matter, since any stored message serves that purpose.
         self.queue.update(|state| state.last_read = state.last_read.or(found));
         let mut known = self.known.lock();
         // A seek or a pulled message during the read takes precedence.
