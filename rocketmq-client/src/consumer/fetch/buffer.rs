@@ -444,8 +444,12 @@ impl Buffer {
         }
     }
 
-    /// Takes the next ready entry from any queue. Returns `None` if there is none, or if `accepts` rejects
-    /// it.
+    /// Takes the first ready entry of the queue whose turn it is. Returns `None` if no queue has one, or if
+    /// `accepts` rejects that entry. A receiver that is filling a batch rejects an error in this way, since
+    /// it can only return messages.
+    ///
+    /// Each pass of the loop removes the queue at the front of the ready list. It either serves that queue,
+    /// or finds that it is no longer ready and goes on to the next.
     pub(crate) fn next(
         &mut self,
         now: Instant,
@@ -457,13 +461,16 @@ impl Buffer {
             let mut is_ready = false;
             if let Some(slot) = self.queues.get_mut(&id) {
                 if self.rules.needs_leases && !slot.queue.has_lease(now) {
-                    // Another member may own the queue by now. `counted` is corrected by the queue's next
+                    // Another member may own the queue by now, so it must not deliver. The flag also keeps
+                    // `update`, which has no clock, from listing it again. `counted` is corrected by the next
                     // `update`, at the latest when the assignment task sees the expiry and marks it as lost.
                     slot.is_expired = true;
                 }
                 is_ready = slot.is_ready(&self.rules);
+                // A ready queue has a first entry, so the `?` never returns.
                 if is_ready && !accepts(&slot.queue.backlog.peek()?.content) {
-                    // The queue keeps its place, so the next receiver gets this entry.
+                    // The queue keeps its place, so the next receiver gets this entry. Going on to other
+                    // queues could postpone the error for as long as they have messages.
                     return None;
                 }
                 slot.is_listed = false;
@@ -473,9 +480,11 @@ impl Buffer {
                 // `update` appends the queue to the list again if it has another ready message.
                 let (begun, is_alone) =
                     self.update(id, |queue| (queue.begin(None, now), queue.lifecycle.in_progress() == 1))?;
-                // Queues take turns, one message each. While messages are taken in quick succession, a queue
-                // may keep its turn and return to the front of the list, but only if its earlier messages
-                // have already been processed.
+                // Queues take turns, one message each. But while messages are taken only microseconds apart,
+                // `served` moves the queue from the back of the list to the front again, because its messages
+                // are adjacent in memory. The closure allows that if `update` has just appended this queue,
+                // and if no earlier message of it is in progress. One that is shows that handlers take their
+                // time, and the queue would then occupy all of them while the others wait.
                 self.ready.served(now, |last| is_alone && *last == id);
                 return begun;
             }

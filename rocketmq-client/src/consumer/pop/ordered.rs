@@ -180,6 +180,10 @@ impl EarlyPoll {
     }
 }
 
+/// Chooses the attempt id of each request.
+///
+/// A new id asks for the messages after the last response, and the broker holds that request while the
+/// response blocks the queue. The last response's id asks for the same messages again.
 struct AttemptIds {
     /// The id of the last response with messages. Empty before the first one, and once it is being reused.
     last: String,
@@ -193,16 +197,22 @@ impl AttemptIds {
         Self { last: String::new(), next: new_attempt_id() }
     }
 
-    /// Draws a new id for the next request, after a response with `messages`.
+    /// Draws a new id for the next request, after a response with `messages`. With the same id, the broker
+    /// would deliver them again although they are being processed.
+    ///
+    /// An empty response also ends a [reuse](Self::reuse_last). Either another consumer has received the
+    /// messages, which makes the id worthless, or the broker has skipped the queue while it was reading it
+    /// for another request. The two look the same, and in the second case the messages lose an attempt.
     fn advance(&mut self, messages: &[Leased]) {
         let used = mem::replace(&mut self.next, new_attempt_id());
-        // An empty response has not replaced the last one at the broker.
+        // The broker records an id only together with messages, so it never knew that of an empty response.
         if !messages.is_empty() {
             self.last = used;
         }
     }
 
-    /// Makes the next request replace the last response, so that the broker counts no attempt.
+    /// Makes the next request replace the last response, so that the broker counts no attempt. It is called
+    /// at most once for each response with messages, so `last` is never empty here.
     fn reuse_last(&mut self) {
         self.next = mem::take(&mut self.last);
     }
@@ -361,30 +371,41 @@ impl<'a> OrderedQueue<'a> {
 
     /// Hands out the rest of the response, and waits until the next request may be made.
     ///
-    /// While a failed message awaits its retry at the broker, this returns every [`RECHECK`], because an
-    /// offset reset takes effect only on a request.
+    /// It returns in one of three situations, which the task tells apart by [`is_early`](Self::is_early) and
+    /// [`is_blocked`](Self::is_blocked):
+    ///
+    /// - An early poll is due. The acks may still be on their way, so `unsettled` keeps its records. If that
+    ///   poll brings nothing, the next call waits for them.
+    /// - All records have ended, and `unsettled` is empty. The next request is an ordinary long poll.
+    /// - A failed message still awaits its retry at the broker after [`RECHECK`]. The task then polls the
+    ///   blocked queue without waiting, because an operator's offset reset takes effect only on a request.
     pub(super) async fn until_next_request(&mut self) {
         self.offer_in_order().await;
         if self.is_hung() {
-            // Another response would only keep the queue from the other consumers again.
+            // No handler could take another response, which would only keep the queue from the other
+            // consumers. So this waits until a receiver asks for a message again.
             drop(self.poller.settings.receivers.subscribe().wait_for(|receivers| *receivers > 0).await);
         }
         if self.early_poll.begin_request() == PollKind::Early {
+            // Every message has succeeded, so the status shows none as unfinished.
             return self.show_progress(None);
         }
-        // Such a record blocks the queue until the broker redelivers it, and this consumer has no more to do.
+        // The invisible time of such a record is over, or its retry was requested. This consumer has nothing
+        // more to send for it, whereas any other record still has an ack or a release on its way.
         let is_with_broker = |record: &LeasedRecord| {
             !record.is_valid(Instant::now()) || matches!(record.outcome().1, Outcome::Retry(_))
         };
         while let Some(record) = self.unsettled.last() {
-            // An early poll may have cleared this, but the queue is still waiting.
+            // The status shows the last offer as the place where the queue waits. It is set again here,
+            // because it was cleared if an early poll came before this call.
             self.progress.lock().first_unfinished = self.offered.first_offset;
             if timeout(RECHECK, record.ended()).await.is_ok() {
                 self.unsettled.pop();
             } else if self.unsettled.iter().all(is_with_broker) {
-                // Poll the blocked queue, in case its offset was reset.
+                // A retry can be hours away, so poll the blocked queue in case its offset was reset.
                 return;
             }
+            // After a timeout with an ack or a release on its way, the wait for the same record goes on.
         }
         self.show_progress(None);
     }

@@ -166,19 +166,27 @@ impl MonitorState {
         AfterResponse::RefusalEnded
     }
 
-    /// Whether each readable broker of each required topic refuses the consumer.
+    /// Whether no broker is left that could deliver messages of a required topic.
+    ///
+    /// It does not test that there is a refusal at all: it also holds if no route lists a readable broker.
+    /// Callers ask only when they know of a refusal.
     fn is_refused_by_all(&self) -> bool {
+        // Sources do not record their topic. One refused source therefore makes its broker count as refusing
+        // for every topic, even if that broker serves another source.
         let refusing: BTreeSet<_> =
             self.active().filter(|source| source.is_refused()).map(|source| &source.broker).collect();
+        // A broker that does not allow reading delivers nothing either, even if no source has tried it.
         let all_refuse = |topic: &TopicState| {
             topic
                 .listed
                 .iter()
                 .all(|(broker, access)| *access == ReadAccess::Denied || refusing.contains(broker))
         };
+        // An optional topic alone is no reason to go on, so its brokers do not count.
         self.required().all(|topic| {
-            // A refusal can arrive before the first lookup of another topic has ended. The route of that
-            // topic may have further brokers.
+            // A refusal can arrive before the first lookup of another topic has ended. That topic lists no
+            // broker yet, so `all_refuse` would hold although its route may bring one that serves. A lookup
+            // has ended if it has failed, has listed brokers, or has led to sources, perhaps to none.
             let is_looked_up = topic.has_route || topic.route_error.is_some() || !topic.listed.is_empty();
             is_looked_up && all_refuse(topic)
         })
