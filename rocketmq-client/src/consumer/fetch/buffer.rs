@@ -113,7 +113,7 @@ pub(crate) struct Buffer {
     is_closed: bool,
     /// The commit state of the queues that were removed after the close, for the shutdown report.
     removed: CommitCounts,
-    /// The messages left behind in queues that were released after the close.
+    /// The messages left behind in queues that [`advance`](Self::advance) has released after the close.
     leftovers: Leftovers,
     signals: DueSignals,
 }
@@ -298,7 +298,8 @@ impl Buffer {
         id
     }
 
-    /// Removes a queue. Later outcomes of its messages are ignored.
+    /// Removes a queue. Later outcomes of its messages are ignored. No leftovers are counted here, so a
+    /// queue that is handed over is first released with [`advance`](Self::advance).
     pub(crate) fn remove(&mut self, id: QueueId) {
         self.update(id, |queue| queue.advance(Phase::Released));
         self.untrimmed.take_if(|untrimmed| *untrimmed == id);
@@ -346,6 +347,9 @@ impl Buffer {
             slot.limit_failed_batch(quota, &mut self.untrimmed);
         }
         if let Some(bytes) = slot.queue.activity.message_bytes {
+            // Quotas that have grown for ordered batches need bytes for the largest message seen, and any
+            // update may have added a response. `quota` may now be too low. That only undercounts a queue
+            // which cannot deliver, until its next update.
             self.quotas.fit_message(bytes);
         }
         let size = slot.queue.buffered();

@@ -460,9 +460,12 @@ impl LossWatch<'_> {
             return;
         }
         if before.needs_read {
-            // This check made up for the refused read. Clearing the flag also forgets a further refusal
-            // during this check. A refusal during a check that began without the flag is left to the next
-            // round.
+            // This check stands in for the refused read of `last`. If `checked` was already behind `last`
+            // then, a crash that removed only messages between the two is not detected. The refusal's warning
+            // is the only sign of that.
+            //
+            // Clearing the flag also forgets a further refusal during this check. A refusal during a check
+            // that began without the flag is left to the next round.
             known.needs_read = false;
         }
         if is_lost {

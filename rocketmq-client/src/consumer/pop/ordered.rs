@@ -326,6 +326,8 @@ impl<'a> OrderedQueue<'a> {
         let poll = Poll { messages: self.receiver_messages(), poll_time: Duration::ZERO, ..poll };
         for _ in 0..SHORTEN_ATTEMPTS {
             let shorter = self.poller.poll(poll, credit).await?;
+            // A response with a body has replaced the original at the broker, even if `messages` is empty
+            // because the client has filtered them all out or could not decode them.
             if shorter.bytes > 0 {
                 return Ok(shorter);
             }
