@@ -547,6 +547,7 @@ impl Buffer {
     }
 
     /// Whether a queue's messages may be processed. If `now` is given, the lease must be valid at that time.
+    /// A consumer that needs no leases passes `None`, which saves it from reading the clock.
     pub(crate) fn may_process(&self, id: QueueId, now: Option<Instant>) -> bool {
         let Some(queue) = self.get(id) else { return false };
         if queue.phase() >= Phase::Released {
@@ -598,7 +599,7 @@ impl Buffer {
         self.pauses.set(name, is_paused);
     }
 
-    /// Whether the application has paused all queues, and resumed none since.
+    /// Whether the application has paused all queues, and none of them is resumed at present.
     pub(crate) fn is_all_paused(&self) -> bool {
         self.pauses.is_paused_by_default && self.pauses.exceptions.is_empty()
     }

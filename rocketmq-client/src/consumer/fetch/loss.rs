@@ -17,7 +17,7 @@
 //! verify the server, and leaves it to the puller to confirm a loss.
 //!
 //! In the first case, the queue resumes at the oldest stored message. Otherwise it resumes at the first
-//! message stored after the lost one. If the consumer has not pulled any message yet, [`first_after_outage`]
+//! message stored after the lost one. If no message of the queue is known yet, [`first_after_outage`]
 //! decides. Both searches read messages with pulls, so they need no extra permission. For an offset outside
 //! the queue, `InvalidOffset::Fail` and `InvalidOffset::Latest` override all of this.
 //!
@@ -97,10 +97,11 @@ impl Drop for LossWatch<'_> {
 struct KnownMessages {
     /// Identifies that seek. `None` before the puller's first step.
     seek: Option<Epoch>,
-    /// The store time of the first pulled message. Earlier checks showed that the topic was not recreated
+    /// The store time of the first known message. Earlier checks showed that the topic was not recreated
     /// between that message and `checked`.
     first_stored_at: Option<SystemTime>,
-    /// The last message that was pulled.
+    /// The message that `before_pull` rereads. It is the last one pulled, except before the first pull with
+    /// messages and after a loss, as the module's table shows.
     last: Option<StoredMessage>,
     /// The last message up to which a loss is ruled out. `None` exactly when `last` is.
     ///
@@ -303,7 +304,9 @@ impl<'a> LossWatch<'a> {
         Ok(())
     }
 
-    /// Skips to `next_offset`, because the broker has deleted the messages at `offset`.
+    /// Skips to `next_offset`, because the broker has deleted the messages at `offset`. With
+    /// `InvalidOffset::Latest` this also passes over stored messages. The application misses those as well,
+    /// so they are counted and logged with the deleted ones.
     fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
         if self.queue.update(|state| state.cursor.begin_at(epoch, next_offset)) == Some(true) {
             self.extend_gap(offset..next_offset);
@@ -311,8 +314,8 @@ impl<'a> LossWatch<'a> {
         }
     }
 
-    /// Counts the `deleted` offsets. Messages expire in order, so any that a filter has passed over since the
-    /// start of the gap belong to it too.
+    /// Counts the `deleted` offsets as skipped. Messages expire in order, so any that a filter has passed
+    /// over since the start of the gap belong to it too.
     fn extend_gap(&self, deleted: Range<i64>) {
         let mut gap = self.gap.lock();
         let gap = gap.get_or_insert(deleted.start..deleted.start);
@@ -341,6 +344,7 @@ impl<'a> LossWatch<'a> {
                 // The queue was repositioned or given up during the wait.
                 return None;
             }
+            // The queue was pulled at an offset in this epoch, so it has one and the `?` never returns.
             let next_offset = state.offset()?.min(next_offset);
             state.seek(QueuePosition::Offset(next_offset));
             Some(next_offset)
