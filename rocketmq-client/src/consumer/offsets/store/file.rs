@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io::{self, Read, Write},
     path::{Path, PathBuf},
     sync::{
@@ -15,7 +15,6 @@ use std::{
     },
 };
 
-use fs4::{FileExt, TryLockError};
 use rocketmq_transport::{Excerpt, text};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -75,7 +74,7 @@ impl OffsetFile {
         path.parent().map_or(Ok(()), fs::create_dir_all).map_err(context("its folder cannot be created"))?;
         let lock =
             File::create(with_suffix(&path, ".lock")).map_err(context("its .lock file cannot be created"))?;
-        match FileExt::try_lock(&lock) {
+        match lock.try_lock() {
             Err(TryLockError::WouldBlock) => return Err("another consumer is using it".into()),
             locked => locked?,
         }
@@ -148,7 +147,7 @@ impl OffsetFile {
     pub(crate) fn close(&self) {
         if let Some(lock) = locked(&self.lock).take() {
             // Closing the descriptor is not enough, because a child process that is being spawned shares it.
-            drop(FileExt::unlock(&lock));
+            drop(lock.unlock());
         }
     }
 
