@@ -81,12 +81,6 @@ impl Client {
         PopConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
     }
 
-    /// An alias of [`pop_consumer`](Self::pop_consumer), kept for compatibility. For most applications,
-    /// [`group_consumer`](Self::group_consumer) is the right choice.
-    pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
-        self.pop_consumer(group, topic)
-    }
-
     /// Returns a builder for a [`GroupConsumer`](crate::GroupConsumer): a member of `group` that divides its
     /// topics' queues with the other members.
     ///

@@ -51,7 +51,3 @@ pub use self::{
     pull::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, UnackedMessage},
     status::snapshot::{BrokerStatus, ConsumerState, ConsumerStatus},
 };
-
-// The earlier names. Unlike type aliases, re-exports remain structs for cargo-semver-checks.
-#[doc(no_inline)]
-pub use self::{PopConsumer as Consumer, PopConsumerBuilder as ConsumerBuilder};

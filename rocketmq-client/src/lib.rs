@@ -77,7 +77,6 @@ mod compatibility;
 pub mod config;
 pub mod consumer;
 mod core;
-mod deprecated;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod doctor;
@@ -127,7 +126,6 @@ pub use self::{
     cluster::*,
     consumer::*,
     core::ShutdownReport,
-    deprecated::*,
     error::*,
     message::*,
     offsets::*,

@@ -59,7 +59,6 @@ pub mod config;
 pub mod connect;
 mod connection;
 mod core;
-mod deprecated;
 pub mod error;
 #[cfg(feature = "fault-script")]
 pub mod fault;
@@ -93,7 +92,6 @@ pub use self::{
     config::*,
     connect::*,
     core::deadline::{ExpiryPolicy, RequestDeadline},
-    deprecated::*,
     error::*,
     observe::*,
     runtime::{

@@ -70,11 +70,3 @@ pub use self::{
     table::{Completion, Generation, PendingRequest, PendingTable},
     timing::{settle, steady_clock},
 };
-
-#[doc(hidden)]
-#[deprecated(note = "use `AtLimit`")]
-pub type Then = AtLimit;
-
-#[doc(hidden)]
-#[deprecated(note = "use `Completion`")]
-pub type Verdict = Completion;

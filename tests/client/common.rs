@@ -4,12 +4,10 @@
 mod addresses;
 mod aggregated_lines;
 mod application_tests;
-mod auto_traits;
 mod clients;
 mod config;
 mod consumed;
 mod cuts;
-mod deprecated;
 mod error_codes;
 mod health;
 mod hosted;

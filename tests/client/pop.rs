@@ -6,7 +6,6 @@ mod choices;
 mod embedded;
 mod handlers;
 mod memory;
-mod old_names;
 mod order;
 mod ordered_backlog;
 mod outcomes;

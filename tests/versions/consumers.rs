@@ -96,7 +96,7 @@ pub(crate) async fn pop_after_group(it: &Fixture) -> Result<Support> {
 /// A POP consumer of the group that begins at the first message. Without a return, a message would stay
 /// invisible for longer than any wait.
 pub(crate) fn popping(it: &Fixture) -> Result<PopConsumerBuilder> {
-    let consumer = it.application()?.consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
+    let consumer = it.application()?.pop_consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
     Ok(consumer.invisible_time(Duration::from_secs(300)).poll_time(Duration::from_secs(2)))
 }
 

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeSet,
     fmt,
     ops::Range,
-    panic::{RefUnwindSafe, UnwindSafe},
     time::Duration,
 };
 
@@ -118,11 +117,6 @@ pub struct GroupAtBroker {
     /// for example because the user lacks permission.
     pub stranded_retries: Result<Vec<StrandedRetries>, AdminError>,
 }
-
-// Released programs may rely on these auto traits, which `AdminError` lacks. The error only describes a
-// finished request, so a panic cannot leave it half updated.
-impl UnwindSafe for GroupAtBroker {}
-impl RefUnwindSafe for GroupAtBroker {}
 
 /// Retries that nobody consumes, because they are in the retry topic of a consumer kind that the group does
 /// not use.

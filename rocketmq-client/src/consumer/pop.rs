@@ -72,7 +72,6 @@ use futures_core::Stream;
 use rocketmq_transport::Excerpt;
 use tokio::{
     sync::{Notify, watch},
-    task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -125,7 +124,10 @@ use crate::{
         offsets::committed_offset::Uncommitted,
         operation::{exchange, probe_request},
     },
-    runtime::{futures::boxed, tasks::RestartableTask},
+    runtime::{
+        futures::{boxed, join_all},
+        tasks::RestartableTask,
+    },
 };
 
 /// A consumer that uses RocketMQ's POP protocol, in which the broker distributes individual messages among a
@@ -570,17 +572,11 @@ impl PopShared {
     /// Waits for the responses that the brokers have already sent, by sending a probe on each connection. Its
     /// response arrives after theirs.
     async fn responses_arrived(&self) {
-        // The probes run in tasks, so that the shutdown future stays `Sync`.
-        let mut probes = JoinSet::new();
-        for broker in self.client.routes.brokers(&self.poller.settler.topic) {
-            let bulk = self.client.bulk.clone();
-            if bulk.generation(&broker.peer).is_some() {
-                probes.spawn(async move {
-                    drop(exchange(&bulk, &broker.peer, probe_request(), optional_call()).await)
-                });
-            }
-        }
-        while probes.join_next().await.is_some() {}
+        let bulk = &self.client.bulk;
+        let brokers = self.client.routes.brokers(&self.poller.settler.topic);
+        let connected = brokers.iter().filter(|broker| bulk.generation(&broker.peer).is_some());
+        join_all(connected.map(|broker| exchange(bulk, &broker.peer, probe_request(), optional_call())))
+            .await;
     }
 
     /// Waits for the responses in flight, so that their messages can be returned. Then closes, and waits for

@@ -14,7 +14,7 @@ use crate::{
     cluster::{routes::Routes, time_limit::TimeLimit},
     protocol::route::TopicRoute,
     runtime::{
-        futures::{SyncBoxFuture, boxed_sync},
+        futures::{BoxFuture, boxed},
         time::Backoff,
     },
 };
@@ -55,8 +55,8 @@ impl<'a> RouteWatcher<'a> {
 
     /// Waits for the next route, which may be unchanged, or for a permanent error. Before calling again, the
     /// caller must register the tasks that read from the route's brokers with the monitor. Cancel safe.
-    pub(super) fn try_next(&mut self) -> SyncBoxFuture<'_, Result<Arc<TopicRoute>, ReceiveError>> {
-        boxed_sync(async move {
+    pub(super) fn try_next(&mut self) -> BoxFuture<'_, Result<Arc<TopicRoute>, ReceiveError>> {
+        boxed(async move {
             if self.has_route {
                 self.monitor.sources_added();
             }

@@ -46,10 +46,6 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
-    /// Never returned: as in Java, an empty tag is no tag, and a blank one is sent.
-    #[deprecated(note = "a blank tag is accepted")]
-    #[error("the tag is blank")]
-    TagBlank,
     /// The tag contains U+0001 or U+0002.
     #[error("the tag contains a separator (U+0001 or U+0002)")]
     TagSeparator,
@@ -119,11 +115,6 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
-    /// Never returned: [`Producer::submit`](crate::Producer::submit) also takes messages without a sharding
-    /// key.
-    #[deprecated(note = "`submit` also takes messages without a sharding key")]
-    #[error("a submitted message needs a sharding key")]
-    ShardingKeyMissing,
     /// The name of a light message queue in the property `INNER_MULTI_DISPATCH` contains `/` or `\`. Brokers
     /// use it as the name of a folder.
     #[error("a name in the {LIGHT_QUEUES} property contains a slash or a backslash")]

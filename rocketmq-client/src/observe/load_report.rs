@@ -105,8 +105,8 @@ impl ConsumerLoad {
         })
     }
 
-    /// Estimates the load from the averages that Java, Go and earlier versions of this crate report. These
-    /// only reveal failures and busy threads.
+    /// Estimates the load from the averages that Java and Go report. These only reveal failures and busy
+    /// threads.
     fn estimate(info: &RunningInfo) -> Option<Self> {
         if info.status_table.is_empty() {
             return None;

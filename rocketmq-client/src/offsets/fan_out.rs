@@ -37,7 +37,7 @@ use crate::{
     core::ClientCore,
     message::queue::MessageQueue,
     runtime::{
-        futures::{SyncBoxFuture, boxed, boxed_sync},
+        futures::{BoxFuture, boxed},
         sync::Mutex,
         tasks::joined,
     },
@@ -74,8 +74,8 @@ pub(super) fn run(
     limits: CallLimits,
     operation: OffsetOperation,
     queues: DistinctQueues,
-) -> SyncBoxFuture<'_, Outcomes> {
-    boxed_sync(async move {
+) -> BoxFuture<'_, Outcomes> {
+    boxed(async move {
         client.ensure_running();
         let began = Instant::now();
         let DistinctQueues { queues, indexes } = queues;

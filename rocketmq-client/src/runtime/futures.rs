@@ -4,23 +4,12 @@
 //! awaits it. It also compiles tokio's task for each type that is spawned. So tasks are boxed. Functions with
 //! many callers are boxed too, unless they are on the per-message hot path.
 
-use std::pin::Pin;
-
 pub(crate) use futures_util::future::BoxFuture;
 use futures_util::future::{self, JoinAll};
-
-pub(crate) type SyncBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
 
 /// Not inlined, so that the code of all boxed futures is in one codegen unit, where they share their parts.
 #[inline(never)]
 pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
-    Box::pin(future)
-}
-
-/// Like [`boxed`], for use inside a public future that is `Sync`, which applications may rely on. A future
-/// that makes a request directly is never `Sync`.
-#[inline(never)]
-pub(crate) fn boxed_sync<'a, T>(future: impl Future<Output = T> + Send + Sync + 'a) -> SyncBoxFuture<'a, T> {
     Box::pin(future)
 }
 

@@ -162,8 +162,6 @@ impl Channel {
             queued,
             tombstones,
             dropped_peer_requests,
-            #[expect(deprecated, reason = "the earlier name")]
-            peer_requests: dropped_peer_requests,
             late,
             unsolicited,
         }

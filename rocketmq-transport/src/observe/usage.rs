@@ -69,9 +69,6 @@ pub struct PeerUsage {
     /// The number of peer-initiated requests that were dropped because there is no handler or its limit was
     /// reached, or whose response was dropped because the peer is not reading.
     pub dropped_peer_requests: u64,
-    #[doc(hidden)]
-    #[deprecated(note = "use `dropped_peer_requests`")]
-    pub peer_requests: u64,
     /// The number of responses that were matched to a request that had already timed out or been cancelled.
     pub late: u64,
     /// The number of responses that matched neither a pending nor a remembered request.
@@ -87,7 +84,6 @@ impl PeerUsage {
             && [pending, queued, tombstones] == [&0; 3]
     }
 
-    #[expect(deprecated, reason = "the earlier name has the same count")]
     fn add(&mut self, other: &Self) {
         for (sum, used) in [
             (&mut self.used, other.used),
@@ -103,7 +99,6 @@ impl PeerUsage {
         self.queued += other.queued;
         self.tombstones += other.tombstones;
         self.dropped_peer_requests += other.dropped_peer_requests;
-        self.peer_requests += other.peer_requests;
         self.late += other.late;
         self.unsolicited += other.unsolicited;
     }
@@ -127,8 +122,6 @@ mod tests {
             queued: 0,
             tombstones: 0,
             dropped_peer_requests: 1,
-            #[expect(deprecated, reason = "the earlier name")]
-            peer_requests: 1,
             late: 1,
             unsolicited: 1,
         };

@@ -165,7 +165,7 @@ fn to(topic: &str, id: u32) -> SendOptions {
 async fn check_mqadmin(cluster: &Cluster, member: &GroupConsumer) {
     let mut admin = MqAdmin::start("5.5.0", cluster.namesrv());
     let clients = [client(cluster), client(cluster)];
-    let pop = clients[0].consumer("lag-others", TOPIC).build().expect("the settings are valid");
+    let pop = clients[0].pop_consumer("lag-others", TOPIC).build().expect("the settings are valid");
     let pull = clients[1].pull_consumer("lag-others", TOPIC).build().expect("the settings are valid");
     drop(pop.spawn(NonZeroUsize::MIN, async |_| Ok::<_, HandlerError>(())));
     drop(pull.spawn(NonZeroUsize::MIN, async |_| Ok::<_, HandlerError>(())));

@@ -42,7 +42,7 @@ async fn a_new_group_begins_an_old_topic_after_its_last_message() {
 #[tokio::test]
 async fn the_last_retry_delay_repeats_until_the_awaited_dead_letter() {
     let broker = EmbeddedBroker::start().await.unwrap();
-    let consumer = send(&broker, order()).await.consumer("billing", "orders");
+    let consumer = send(&broker, order()).await.pop_consumer("billing", "orders");
     let consumer = build(consumer.retry_delays([Duration::ZERO, Duration::from_millis(1)]).max_attempts(6));
     tokio::select! {
         ended = consumer.run(NonZeroUsize::MIN, |_| ready(Err("a worm"))) => panic!("{ended:?}"),
@@ -66,7 +66,7 @@ async fn a_built_message_reads_like_a_received_one() {
     let message =
         order().with_tag("fruit").with_keys(["a", "b"]).with_flag(7).with_property("x", "1").unwrap();
     let broker = EmbeddedBroker::start().await.unwrap();
-    let real = next(&build(send(&broker, message.clone()).await.consumer("billing", "orders"))).await;
+    let real = next(&build(send(&broker, message.clone()).await.pop_consumer("billing", "orders"))).await;
     let built = ReceivedMessage::builder(message).message_id(real.message_id()).queue(real.queue().clone());
     let built = built.born_at(real.born_at()).stored_at(real.stored_at()).born_host(real.born_host()).build();
     let [built, real] = [&built, real.message()].map(|it| {

@@ -24,7 +24,7 @@ macro_rules! for_each_kind {
         let pull = clients[1].pull_consumer(GROUP, "orders").start(QueuePosition::Earliest);
         $test(&clusters[0], member(&clients[0])$(.$setting($value))*.build().unwrap()).await;
         $test(&clusters[1], pull$(.$setting($value))*.build().unwrap()).await;
-        $test(&clusters[2], clients[2].consumer(GROUP, "orders")$(.$setting($value))*.build().unwrap()).await;
+        $test(&clusters[2], clients[2].pop_consumer(GROUP, "orders")$(.$setting($value))*.build().unwrap()).await;
     }};
 }
 

@@ -20,7 +20,7 @@ use crate::{
     error::operation::PeerFailure,
     protocol::route::{DEFAULT_TOPIC, TopicRoute},
     runtime::{
-        futures::{SyncBoxFuture, boxed_sync, on_cancel},
+        futures::{BoxFuture, boxed, on_cancel},
         time::until,
     },
 };
@@ -61,7 +61,7 @@ impl Routes {
         &'a self,
         topic: &'a Arc<str>,
         deadline: RequestDeadline,
-    ) -> SyncBoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
+    ) -> BoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
         self.publish_for(Caller::Sender, topic, deadline)
     }
 
@@ -71,8 +71,8 @@ impl Routes {
         caller: Caller,
         topic: &'a Arc<str>,
         deadline: RequestDeadline,
-    ) -> SyncBoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
+        boxed(async move {
             let mut was_lost = false;
             loop {
                 let now = Instant::now();

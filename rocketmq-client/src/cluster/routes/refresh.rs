@@ -13,7 +13,7 @@ use super::{
     topic::{CachedTopic, MIN_REFRESH, REFRESH_STEP},
 };
 use crate::runtime::{
-    futures::{SyncBoxFuture, boxed_sync},
+    futures::{BoxFuture, boxed},
     time::until,
 };
 
@@ -43,8 +43,8 @@ impl Routes {
         &'a self,
         stale: StaleRoute<'a>,
         deadline: RequestDeadline,
-    ) -> SyncBoxFuture<'a, Arc<PublishRoute>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'a, Arc<PublishRoute>> {
+        boxed(async move {
             loop {
                 if let Some(route) = self.replacement(&stale) {
                     return route;
@@ -74,8 +74,8 @@ impl Routes {
     pub(crate) fn settled<'a>(
         &'a self,
         stale: StaleRoute<'a>,
-    ) -> SyncBoxFuture<'a, Option<Arc<PublishRoute>>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'a, Option<Arc<PublishRoute>>> {
+        boxed(async move {
             self.lookup_settled(stale.topic, RequestDeadline::never()).await;
             self.replacement(&stale)
         })
@@ -87,8 +87,8 @@ impl Routes {
         &'a self,
         stale: StaleRoute<'a>,
         deadline: RequestDeadline,
-    ) -> SyncBoxFuture<'a, Result<Option<Arc<PublishRoute>>, LookupError>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'a, Result<Option<Arc<PublishRoute>>, LookupError>> {
+        boxed(async move {
             self.request_refresh(stale.topic);
             let lookup = self.topics().get(stale.topic).and_then(|cached| cached.in_flight().cloned());
             if let Some(lookup) = lookup {

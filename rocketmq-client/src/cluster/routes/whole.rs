@@ -15,7 +15,7 @@ use super::{
 use crate::{
     cluster::time_limit::{MAX_SILENCE, TimeLimit},
     protocol::route::TopicRoute,
-    runtime::futures::{SyncBoxFuture, boxed_sync},
+    runtime::futures::{BoxFuture, boxed},
 };
 
 impl Routes {
@@ -28,8 +28,8 @@ impl Routes {
         topic: &'a Arc<str>,
         limit: TimeLimit,
         is_sufficient: &'a (dyn Fn(&TopicRoute) -> bool + Sync),
-    ) -> SyncBoxFuture<'a, Result<Arc<TopicRoute>, LookupError>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'a, Result<Arc<TopicRoute>, LookupError>> {
+        boxed(async move {
             let deadline = limit.begin();
             let caller = if limit == TimeLimit::Silence { Caller::Background } else { Caller::Reader };
             let has_queues = |route: &Arc<TopicRoute>| !route.queue_datas.is_empty();

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     consumer::error::ReceiveError,
-    runtime::futures::{SyncBoxFuture, boxed_sync},
+    runtime::futures::{BoxFuture, boxed},
 };
 
 /// The batches that are still filling. Dropping the collector drops each [`Filling`], which returns its
@@ -28,7 +28,7 @@ use crate::{
 pub(super) struct BatchCollector<'a, S: DeliverySource> {
     source: &'a S,
     limit: BatchLimit,
-    filling: FuturesUnordered<SyncBoxFuture<'a, Vec<S::Delivery>>>,
+    filling: FuturesUnordered<BoxFuture<'a, Vec<S::Delivery>>>,
     /// Whether another batch may begin while these are filling.
     may_overlap: bool,
     /// The concurrency limit under which handlers were reserved for these batches.
@@ -84,6 +84,6 @@ impl<'a, S: DeliverySource> BatchCollector<'a, S> {
     fn add(&mut self, batch: Filling<'a, S>) {
         // Only the first message of a batch waits for the rate limit, so overlapping batches would exceed it.
         self.may_overlap = batch.is_ordered() && self.source.max_rate().is_none();
-        self.filling.push(boxed_sync(batch.complete()));
+        self.filling.push(boxed(batch.complete()));
     }
 }

@@ -35,19 +35,14 @@ pub(crate) trait DeliverySource: Sync {
     type Supervisor: Supervisor<Delivery = Self::Delivery>;
 
     /// Waits for the next message. Cancel safe.
-    ///
-    /// The future is `Sync` because the public futures that await it are `Sync` in released versions.
-    fn next(
-        &self,
-        receiver: Receiver,
-    ) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send + Sync;
+    fn next(&self, receiver: Receiver) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send;
 
     /// Waits for the first message of `batch`, and adds it. Cancel safe.
     fn begin_batch(
         &self,
         receiver: Receiver,
         batch: &mut Batch<Self::Delivery>,
-    ) -> impl Future<Output = Result<(), ReceiveError>> + Send + Sync;
+    ) -> impl Future<Output = Result<(), ReceiveError>> + Send;
 
     /// Adds the buffered messages that may join `batch`, and returns to the buffer any that may no longer be
     /// delivered. Returns whether waiting could add more messages.

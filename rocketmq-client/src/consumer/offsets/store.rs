@@ -20,7 +20,7 @@ use crate::{
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetResults, Offsets},
     protocol::offsets::committed_offset::Uncommitted,
-    runtime::futures::{BoxFuture, SyncBoxFuture, boxed, boxed_sync},
+    runtime::futures::{BoxFuture, boxed},
 };
 
 /// One consumer's offset storage. It keeps the client alive.
@@ -87,8 +87,8 @@ impl OffsetStore {
         &self,
         otherwise: Uncommitted,
         queues: Vec<MessageQueue>,
-    ) -> SyncBoxFuture<'_, Vec<Result<Option<i64>, OffsetError>>> {
-        boxed_sync(async move {
+    ) -> BoxFuture<'_, Vec<Result<Option<i64>, OffsetError>>> {
+        boxed(async move {
             match &self.file {
                 Some(file) => queues.iter().map(|queue| Ok(self.read_file(file, queue))).collect(),
                 None => self
@@ -131,8 +131,8 @@ impl OffsetStore {
     }
 
     /// Stores `offsets` in the file if there is one, and otherwise at the brokers. Failures are logged.
-    pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> SyncBoxFuture<'_, OffsetResults<()>> {
-        boxed_sync(async move {
+    pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> BoxFuture<'_, OffsetResults<()>> {
+        boxed(async move {
             let began = Instant::now();
             let written = match &self.file {
                 _ if offsets.is_empty() => Ok(()),

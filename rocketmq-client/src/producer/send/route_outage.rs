@@ -7,7 +7,7 @@ use crate::{
     cluster::routes::{LookupError, Routes, log_cancelled_send},
     producer::policy::retry::WhenUnreachable,
     runtime::{
-        futures::{SyncBoxFuture, boxed_sync, on_cancel},
+        futures::{BoxFuture, boxed, on_cancel},
         time::until,
     },
 };
@@ -33,9 +33,9 @@ pub(crate) fn across_outage<'a, T: Send + Sync + 'a>(
     routes: &'a Routes,
     on_outage: OnOutage,
     deadline: RequestDeadline,
-    look_up: impl Fn() -> SyncBoxFuture<'a, Result<T, LookupError>> + Send + Sync + 'a,
-) -> SyncBoxFuture<'a, Result<T, LookupError>> {
-    boxed_sync(async move {
+    look_up: impl Fn() -> BoxFuture<'a, Result<T, LookupError>> + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<T, LookupError>> {
+    boxed(async move {
         let began = Instant::now();
         let mut outcome = look_up().await;
         loop {

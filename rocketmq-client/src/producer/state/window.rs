@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::{
     cluster::brokers::send_window::{SendWindow, WaitQueue, is_first, is_next},
-    runtime::futures::{SyncBoxFuture, boxed_sync},
+    runtime::futures::{BoxFuture, boxed},
 };
 
 /// The link window and its reserve. Sizes are in bytes.
@@ -63,7 +63,7 @@ pub(crate) struct WaitPlaces {
     pub(super) queue: Option<OwnedMutexGuard<()>>,
     topic: Option<OwnedMutexGuard<()>>,
     /// Keeps the caller's place while it tries the reserve again.
-    link: Option<MaybeDone<SyncBoxFuture<'static, OwnedMutexGuard<()>>>>,
+    link: Option<MaybeDone<BoxFuture<'static, OwnedMutexGuard<()>>>>,
 }
 
 /// What a caller does after [`WaitPlaces::advance`].
@@ -169,7 +169,7 @@ impl WaitPlaces {
             }
             FullWindow::Link { .. } if self.link_guard().is_some() => return Advance::AlreadyFirst,
             FullWindow::Link { waiters, topic_freed } => {
-                let place = self.link.get_or_insert_with(|| maybe_done(boxed_sync(waiters.lock_owned())));
+                let place = self.link.get_or_insert_with(|| maybe_done(boxed(waiters.lock_owned())));
                 tokio::select! {
                     biased;
                     () = place => {}

@@ -44,7 +44,7 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
     let filter = tag.map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
     let mut member = topics.iter().fold(member, |member, topic| member.subscribe(*topic, filter.clone()));
     let mut pull = client.pull_consumer(name, topics[0]).filter(filter.clone());
-    let mut pop = client.consumer(name, topics[0]).filter(filter);
+    let mut pop = client.pop_consumer(name, topics[0]).filter(filter);
     if let Some(Tuning { buffered, span, handover_timeout, invisible_time, .. }) = tuning {
         member = member.max_buffered(buffered).handover_timeout(handover_timeout);
         member = span.into_iter().fold(member, |member, span| member.max_span(span));

@@ -125,7 +125,7 @@ impl Caller<'_> {
             .commit_interval(interval)
             .on_assigned(move |queues| lock(&progress).retain(|queue, _| !queues.contains(queue)));
         let pull = client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest);
-        let pop = client.consumer(GROUP, "orders").start(StartPosition::Earliest);
+        let pop = client.pop_consumer(GROUP, "orders").start(StartPosition::Earliest);
         let built = match self.kind {
             Kind::Group => member.build().map(AnyConsumer::Group),
             Kind::OrderedGroup => member.ordered().build().map(AnyConsumer::Group),

@@ -65,7 +65,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     }
 
     /// Waits until the outcomes of concluded messages are in `counters`.
-    fn counted(&self, _counters: &Counters) -> impl Future<Output = ()> + Send + Sync {
+    fn counted(&self, _counters: &Counters) -> impl Future<Output = ()> + Send {
         async {}
     }
 }

@@ -82,7 +82,7 @@ impl Simulation<'_> {
         match number % 3 {
             0 => read_three(client.group_consumer(name).subscribe(name, MessageFilter::All).build()?).await,
             1 => read_three(client.pull_consumer(name, name).start(QueuePosition::Earliest).build()?).await,
-            _ => read_three(client.consumer(name, name).build()?).await,
+            _ => read_three(client.pop_consumer(name, name).build()?).await,
         }
     }
 
