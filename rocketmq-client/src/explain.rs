@@ -11,7 +11,7 @@
 //! | `source`, `records`, `line` | split the input into lines and JSON objects, and classify them |
 //! | `author` | decides whether the client wrote a line |
 //! | `warning` | parses a warning, and suggests a next step |
-//! | `recognise`, `old_texts` | identify a warning by its `event` field, or by its text in older logs |
+//! | `recognise` | identifies a warning by its `event` field |
 //! | `diagnosis` | finds the cause of a failure |
 //! | `request_line`, `error_text` | parse a failure from log fields, or from an error message |
 //! | `failure`, `level`, `fields`, `time` | the parsed parts of a line |
@@ -33,7 +33,6 @@ mod finding;
 mod html;
 mod level;
 mod line;
-mod old_texts;
 mod party;
 mod recognise;
 mod records;

@@ -30,7 +30,7 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
         "both": "0", "dragged": "10,000", "reset": "100,001",
         "bar": ["AwaitingResponse2,250 ms", "25%", "75%"],
         "markup": [format!("{MARKUP} · a:10911"), true, 0, "Failures · rmq explain"],
-        "warnings": [format!("2the handler has failed ({})", MARKUP.replace('1', "#")), format!("the handler has failed error={MARKUP}")],
+        "warnings": [format!("2the handler has failed ({})", MARKUP.replace('1', "#")), format!("the handler has failed event=handler_failed error={MARKUP}")],
         "isSmall": true, "requests": 0, "drawMs": null,
     });
     assert_eq!(found, expected);
@@ -46,7 +46,12 @@ fn log() -> String {
     });
     lines
         .chain([LINE.replace("broker-a", MARKUP).replace("orders", MARKUP).replace("expired", MARKUP)])
-        .chain(vec![format!("\nWARN rocketmq_client: the handler has failed error={MARKUP}"); 2])
+        .chain(vec![
+            format!(
+                "\nWARN rocketmq_client: the handler has failed event=handler_failed error={MARKUP}"
+            );
+            2
+        ])
         .collect()
 }
 

@@ -33,12 +33,12 @@ struct Incident {
 const HEALTHY: Incident = Incident { name: "", plant: || (), first: None, says: &[], never: &[] };
 const UNHEALTHY: Option<(&str, &str)> = Some(("broker", "a broker is unhealthy"));
 const MISSING: Incident = Incident {
-    first: Some(("broker", "a broker has left the route with unread messages")),
+    first: Some(("broker", "broker_left_with_backlog")),
     says: &["unread messages at b of group billing: 1 warning"],
     ..HEALTHY
 };
 const HANG: Incident = Incident {
-    first: Some(("application", "a consumer falls behind")),
+    first: Some(("application", "consumer_falling_behind")),
     says: &["handlers hang", "Find out what the handlers wait for"],
     never: &["Raise the concurrency", "group reset"],
     ..HEALTHY
@@ -127,14 +127,14 @@ const INCIDENTS: &[Incident] = &[
     Incident {
         name: "a synchronous master has no replica",
         plant: || run(sending::store_with_status(11)),
-        first: Some(("broker", "a broker stores messages without replicating them")),
+        first: Some(("broker", "broker_not_replicating")),
         says: &["them at a: 1 warning", "SlaveNotAvailable"],
         ..HEALTHY
     },
     Incident {
         name: "a broker does not flush in time",
         plant: || run(sending::store_with_status(10)),
-        first: Some(("broker", "a broker stores messages without flushing them in time")),
+        first: Some(("broker", "broker_not_flushing")),
         ..HEALTHY
     },
     Incident {
@@ -190,7 +190,7 @@ const INCIDENTS: &[Incident] = &[
     Incident {
         name: "a name server lists one of two brokers",
         plant: || run(sending::unlist_one_broker(Some("customer-17"))),
-        first: Some(("name-server", "sharding keys move to other queues")),
+        first: Some(("name-server", "sharding_keys_moved")),
         says: &["their order may be broken", "at b: 1 warning"],
         ..HEALTHY
     },
@@ -198,14 +198,14 @@ const INCIDENTS: &[Incident] = &[
     Incident {
         name: "a topic with keys gets another queue",
         plant: || run(sending::add_a_queue()),
-        first: Some(("broker", "sharding keys move to other queues")),
+        first: Some(("broker", "sharding_keys_moved")),
         says: &["(queues-changed): 1 warning"],
         ..HEALTHY
     },
     Incident {
         name: "a name server lacks a running broker with a backlog",
         plant: || run(receiving::unlist_a_broker()),
-        first: Some(("name-server", "a broker has left the route with unread messages")),
+        first: Some(("name-server", "broker_left_with_backlog")),
         ..HEALTHY
     },
     Incident { name: "a member loses a broker", plant: || run(receiving::kill_a_broker(MEMBER)), ..MISSING },
@@ -219,7 +219,7 @@ const INCIDENTS: &[Incident] = &[
     Incident {
         name: "two of five messages become dead letters",
         plant: || run(receiving::make_dead_letters()),
-        first: Some(("application", "the handler has failed")),
+        first: Some(("application", "handler_failed")),
         says: &["a message was moved to the dead-letter queue", "`rmq dlq list --group billing`"],
         ..HEALTHY
     },
@@ -240,7 +240,7 @@ const INCIDENTS: &[Incident] = &[
     Incident {
         name: "an old error precedes thousands in another group",
         plant: || run(receiving::fail_in_two_groups()),
-        first: Some(("application", "the handler has failed")),
+        first: Some(("application", "handler_failed")),
         says: &[
             "(order # has failed: the database is down) of group shipping",
             "(no stock) of group billing",

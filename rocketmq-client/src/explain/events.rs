@@ -2,7 +2,7 @@
 //! `docs/reference/events.md` from this module.
 //!
 //! To add a warning, log it with `event = "its_name"` as its first field, and add an entry to [`EVENTS`].
-//! `tests/promises/warnings.rs` checks that the log calls and the entries match.
+//! `tests/warnings` checks that the log calls and the entries match.
 
 use super::party::Party::{self, AnyOf, Application, Broker, Client, NameServer, Network, Unknown};
 

@@ -176,10 +176,10 @@ impl<'a> Conclusion<'a> {
 
 impl<'a> PartJson<'a> {
     fn new(part: &Part<'a>) -> Self {
-        let (finding, event, broker, group) = match part {
-            Part::Failures(it) => (it.cause.id, None, it.broker.or(it.peer), None),
-            Part::Warnings(it) => (it.warning, Some(it.event), it.broker.as_deref(), it.group.as_deref()),
+        let (event, broker, group) = match part {
+            Part::Failures(it) => (None, it.broker.or(it.peer), None),
+            Part::Warnings(it) => (Some(it.event), it.broker.as_deref(), it.group.as_deref()),
         };
-        Self { finding, event, broker, group, affected: part.size() }
+        Self { finding: part.name(), event, broker, group, affected: part.size() }
     }
 }

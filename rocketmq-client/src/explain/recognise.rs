@@ -1,10 +1,9 @@
-//! Recognises a warning by its `event` field, or by its text if it is too old to have that field.
+//! Recognises a warning by its `event` field.
 
 use super::{
     events::{EVENTS, Event, REQUEST_FAILED},
     fields::Fields,
     level::{Level, SEPARATORS},
-    old_texts,
 };
 
 /// The warning in a line of text, and where its message begins.
@@ -16,10 +15,8 @@ pub(super) fn in_text(line: &str) -> Option<(usize, &'static Event)> {
         Some((at, warning(value.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()?)?))
     });
     // A later match is quoted in a field, or belongs to a span.
-    match events.min_by_key(|(at, _)| *at) {
-        Some((at, event)) => Some((message_start(&line[..at]), event)),
-        None => old_texts::find(line),
-    }
+    let (at, event) = events.min_by_key(|(at, _)| *at)?;
+    Some((message_start(&line[..at]), event))
 }
 
 /// The warning in a structured log record, and where it begins in `message`.
@@ -33,7 +30,7 @@ pub(super) fn in_record(message: &str, fields: &Fields<'_>) -> Option<(usize, &'
 /// A quick test that every warning passes, whatever colours or escapes a log collector has added.
 pub(super) fn is_possible(line: &str) -> bool {
     let has_field = line.contains("event") || line.contains("EVENT");
-    (has_field && EVENTS.iter().any(|event| line.contains(event.name))) || old_texts::find(line).is_some()
+    has_field && EVENTS.iter().any(|event| line.contains(event.name))
 }
 
 /// Whether `text` contains one of the client's targets.

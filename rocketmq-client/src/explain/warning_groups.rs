@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
-use super::{old_texts, party::Party, warning::Warning};
+use super::{party::Party, warning::Warning};
 
 #[derive(Debug, Default)]
 pub(super) struct WarningGroups(Vec<WarningGroup>);
@@ -15,8 +15,6 @@ pub(super) struct WarningGroups(Vec<WarningGroup>);
 pub(super) struct WarningGroup {
     pub(super) event: &'static str,
     title: &'static str,
-    /// The label that scripts used before events had names.
-    pub(super) warning: &'static str,
     #[serde(flatten)]
     pub(super) party: Party,
     pub(super) group: Option<String>,
@@ -118,7 +116,6 @@ impl From<Warning> for WarningGroup {
         Self {
             event: event.name,
             title: event.title,
-            warning: old_texts::json_label(event),
             party,
             group,
             broker,

@@ -90,7 +90,7 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
         folded,
         LINE.replace("RMQ-T01", "RMQ-T99"),
         "GET /health 200".to_owned(),
-        " WARN rocketmq_client::consumer: a queue was removed".to_owned(),
+        " WARN rocketmq_client::consumer: a queue was removed event=queue_removed".to_owned(),
     ];
     let (groups, summary) = explain(log.join("\r\n")).await;
     let found: Vec<_> =
@@ -104,7 +104,7 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
         "other_lines": 1, "unreadable_lines": 3, "first_unreadable": "line 4 of standard input",
         "warnings": [{
             "event": "queue_removed", "title": "a queue was removed from the topic",
-            "warning": "a queue was removed", "count": 1, "first": null, "last": null, "sample": "a queue was removed",
+            "count": 1, "first": null, "last": null, "sample": "a queue was removed event=queue_removed",
             "next": "Restore the queue until its messages are consumed.",
             "party": "broker", "parties": ["broker"], "group": null, "broker": null, "cause": null, "lag": null,
         }],
@@ -115,7 +115,7 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
                 "related": [{ "finding": "peer-silent", "event": null, "broker": "broker-b", "group": null, "affected": 1 }],
             },
             {
-                "finding": "a queue was removed", "event": "queue_removed", "party": "broker", "parties": ["broker"],
+                "finding": "queue_removed", "event": "queue_removed", "party": "broker", "parties": ["broker"],
                 "broker": null, "group": null, "affected": 1, "related": [],
             },
         ],
@@ -125,7 +125,7 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
 
 #[tokio::test]
 async fn the_cause_follows_the_time_and_the_text() {
-    let warning = "WARN rocketmq_client::consumer::monitor: a broker delivers no messages at the moment";
+    let warning = "WARN rocketmq_client::consumer::monitor: a broker delivers no messages at the moment event=broker_not_delivering";
     let json = json!({ "target": "rocketmq_client", "fields": { "error": "a:1 answered 2: busy" } });
     for (line, cause) in [
         (format!("{LINE} client_stalled_ms=60"), "peer-silent"),

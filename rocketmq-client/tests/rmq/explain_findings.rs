@@ -20,8 +20,8 @@ async fn a_broker_is_not_blamed_for_what_the_network_can_cause() {
         format!("{LINE} peer_late_ms=900"),
         LINE.replace("AwaitingResponse", "Writing").replace("awaiting_response", "writing"),
         "RMQ-T09 connection lost: the peer closed the connection".to_owned(),
-        "WARN rocketmq_client: a broker is unhealthy broker=a cause=\"unresponsive\"".to_owned(),
-        "WARN rocketmq_client: a consumer falls behind group=g cause=\"broker\"".to_owned(),
+        "WARN rocketmq_client: a broker is unhealthy event=broker_unhealthy broker=a cause=\"unresponsive\"".to_owned(),
+        "WARN rocketmq_client: a consumer falls behind event=consumer_falling_behind group=g cause=\"broker\"".to_owned(),
     ] {
         assert!(report(&line).await.contains("Party a broker or the network"), "{line}");
         let finding = &explain(&line).await.1["findings"][0];
@@ -55,19 +55,21 @@ async fn a_changed_key_is_one_finding_that_begins_with_the_stopped_consumer() {
     for broker in ["a", "b"] {
         let send = LINE.replace("deadline expired", &format!("the broker {refusal}")).replace("T01", "C08");
         log.push(format!("{} folded=20", send.replace("broker-a", broker)));
-        for warning in ["a broker delivers no messages at the moment", "queues cannot be locked or unlocked"]
-        {
+        for warning in [
+            "a broker delivers no messages at the moment event=broker_not_delivering",
+            "queues cannot be locked or unlocked event=queue_lock_failed",
+        ] {
             log.push(format!(
                 "WARN rocketmq_client: {warning} group=g broker={broker} error={broker}:1 {refusal}"
             ));
         }
     }
-    let ended = "a run has ended, and processes no more messages";
+    let ended = "a run has ended, and processes no more messages event=consumer_stopped";
     log.push(format!("ERROR rocketmq_client: {ended} error=broker a: {refusal}"));
     let log = log.join("\n");
     let (_, summary) = explain(&log).await;
     let [finding] = &summary["findings"].as_array().unwrap()[..] else { panic!("{summary}") };
-    assert_eq!([&finding["finding"], &finding["related"][0]["finding"]], ["credentials", ended]);
+    assert_eq!([&finding["finding"], &finding["related"][0]["finding"]], ["credentials", "consumer_stopped"]);
     assert_eq!(finding["affected"], 40);
     let report = report(&log).await;
     assert_eq!(report.matches("Check the access key").count(), 1, "{report}");
@@ -82,8 +84,8 @@ async fn a_backlog_does_not_outrank_the_broker_that_makes_handlers_fail() {
         attempts: a a:1 AwaitingResponse Unknown RMQ-T01 (deadline expired, silent since written) 5 ms";
     for (error, findings) in [(passed_on, 1), ("cannot forward", 2)] {
         let log = format!(
-            "{LINE} folded=90\nWARN rocketmq_client: the handler has failed group=g error={error} folded=90\n\
-             WARN rocketmq_client: a consumer falls behind group=g lag=5000 cause=\"failures\""
+            "{LINE} folded=90\nWARN rocketmq_client: the handler has failed event=handler_failed group=g error={error} folded=90\n\
+             WARN rocketmq_client: a consumer falls behind event=consumer_falling_behind group=g lag=5000 cause=\"failures\""
         );
         let (_, summary) = explain(&log).await;
         assert_eq!(summary["findings"][0]["finding"], "peer-silent", "{summary}");
@@ -126,7 +128,7 @@ async fn mistakes_in_the_settings_are_the_applications_and_lead_to_the_doctor() 
         ),
     ] {
         let line = format!(
-            "WARN rocketmq_client: a consumer gets no route of its topic group=g topic=orders error={error}"
+            "WARN rocketmq_client: a consumer gets no route of its topic event=consumer_route_unavailable group=g topic=orders error={error}"
         );
         let (groups, summary) = explain(&line).await;
         let findings = summary["findings"].as_array().unwrap();
@@ -186,7 +188,7 @@ async fn the_failure_of_an_optional_request_is_reported_with_its_effect() {
 #[tokio::test]
 async fn a_pull_for_a_removed_queue_is_not_blamed_on_the_application() {
     // RocketMQ 4.9.7 has no status for an invalid parameter.
-    let line = "WARN rocketmq_client: a broker delivers no messages at the moment group=g topic=t broker=a \
+    let line = "WARN rocketmq_client: a broker delivers no messages at the moment event=broker_not_delivering group=g topic=t broker=a \
         error=a:1 answered 1: queueId[7] is illegal, topic:[t] topicConfig.readQueueNums:[4] consumer:[c:2]";
     let (_, summary) = explain(line).await;
     let parties =

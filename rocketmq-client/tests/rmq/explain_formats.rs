@@ -12,9 +12,9 @@ fn formats((level, number): (&str, u8), target: &str, message: &str, fields: &Va
         Value::from(Map::from_iter(members().map(|(name, it)| (rename(name), it.clone())).chain(own)))
     };
     let flat = |object| with(object, str::to_owned);
-    // As in the client's lines, the code is the first field and the error the last.
+    // As in the client's lines, the code or the event is the first field, and the error the last.
     let mut ordered = Vec::from_iter(members());
-    ordered.sort_by_key(|(name, _)| (*name != "code_id", *name == "error"));
+    ordered.sort_by_key(|(name, _)| (*name != "code_id" && *name != "event", *name == "error"));
     let pairs = String::from_iter(ordered.iter().map(|(name, value)| format!(" {name}={value}")));
     let text = format!("{message}{pairs}");
     let event = json!({ "level": level, "target": target, "fields": flat(json!({ "message": message })) });
@@ -55,7 +55,7 @@ async fn a_failure_and_a_warning_give_the_same_finding_in_each_format() {
     let failure = json!({
         "code_id": "RMQ-T06", "stage": "Connect", "certainty": "NotSent", "elapsed_ms": 5, "broker": "a",
     });
-    let warning = json!({ "group": "g", "error": "no stock" });
+    let warning = json!({ "event": "handler_failed", "group": "g", "error": "no stock" });
     let facts = |summary: Value| json!([summary["findings"], summary["warnings"][0]["cause"]]);
     for (target, message, fields) in [
         ("rocketmq::request", "send failed: connection refused", failure),
@@ -74,16 +74,22 @@ async fn a_failure_and_a_warning_give_the_same_finding_in_each_format() {
 
 #[tokio::test]
 async fn a_line_in_an_unknown_format_is_counted_and_one_of_another_program_is_not() {
-    let event = json!({ "level": "WARN", "target": "rocketmq_client", "message": "keys are stuck" });
+    let event = json!({ "level": "WARN", "target": "rocketmq_client", "message": "keys are stuck", "event": "keys_stuck" });
     for (line, kind) in [
-        (r#"{"sev":"W","src":"rocketmq_client::x","text":"keys are stuck"}"#, "unreadable_lines"),
+        (
+            r#"{"sev":"W","src":"rocketmq_client::x","text":"keys are stuck","event":"keys_stuck"}"#,
+            "unreadable_lines",
+        ),
         (&json!({ "values": [["1", event.to_string()]] }).to_string(), "unreadable_lines"),
         (&json!({ "records": [event, event] }).to_string(), "unreadable_lines"),
         ("[2026-12-01T10:00:00Z WARN  rocketmq::request] send failed: dead", "unreadable_lines"),
-        ("WARN worker: the handler has failed error=no stock", "unreadable_lines"),
-        ("WARN shop::http: the handler has failed topic=t", "other_lines"),
+        ("WARN worker: the handler has failed event=handler_failed error=no stock", "unreadable_lines"),
+        ("WARN shop::http: the handler has failed event=handler_failed topic=t", "other_lines"),
         ("WARN rdkafka::consumer: storing offsets failed topic=t", "other_lines"),
-        (r#"{"level":"WARN","target":"shop","fields":{"message":"keys are stuck"}}"#, "other_lines"),
+        (
+            r#"{"level":"WARN","target":"shop","fields":{"message":"keys are stuck","event":"keys_stuck"}}"#,
+            "other_lines",
+        ),
     ] {
         assert_eq!(explain(line).await.1[kind], 1, "{line}");
     }

@@ -13,7 +13,7 @@ async fn summary_of(log: &str) -> Value {
 async fn warnings_are_grouped_with_count_sample_and_next_step_and_are_never_no_failure() {
     let failed = |second, more| {
         format!(
-            "2026-12-01T10:00:0{second}Z  WARN rocketmq_client::consumer: the handler has failed offset=7 error={more}\n"
+            "2026-12-01T10:00:0{second}Z  WARN rocketmq_client::consumer: the handler has failed event=handler_failed offset=7 error={more}\n"
         )
     };
     let log = [
@@ -21,12 +21,12 @@ async fn warnings_are_grouped_with_count_sample_and_next_step_and_are_never_no_f
         failed(2, "RMQ-X: keys are stuck \x07"),
         failed(3, "no stock folded=175"),
         "2026-12-01T10:00:04Z  WARN rocketmq_client: the moon is full\n".into(),
-        "2026-12-01T10:00:05Z  WARN shop: the handler has failed\n".into(),
+        "2026-12-01T10:00:05Z  WARN shop::orders: the handler has failed event=handler_failed\n".into(),
     ];
     let out = rmq_with_input("explain", log.concat().as_bytes()).await.out;
     for part in [
         "the handler has failed (no stock): 176 warnings\n  Party      the application\n",
-        "  Sample     the handler has failed offset=7 error=no stock folded=175\n",
+        "  Sample     the handler has failed event=handler_failed offset=7 error=no stock folded=175\n",
         "2026-12-01T10:00:01.000Z to 2026-12-01T10:00:03.000Z\n  Next       Fix the cause of the error.",
         "other warnings of the client: 1 warning\n",
         "1 unrelated, 0 unreadable",
@@ -40,14 +40,17 @@ async fn warnings_are_grouped_with_count_sample_and_next_step_and_are_never_no_f
 async fn a_warning_with_the_text_of_a_failure_counts_as_both() {
     let error =
         "RMQ-T09 connection lost: request 310 to a:1 ended in Writing (NotSent) after 5 ms of no limit";
-    let summary = summary_of(&format!("WARN rocketmq_client: the handler has failed error={error}\n")).await;
+    let summary = summary_of(&format!(
+        "WARN rocketmq_client: the handler has failed event=handler_failed error={error}\n"
+    ))
+    .await;
     assert_eq!([&summary["failures"], &summary["warnings"][0]["count"]], [1, 1]);
 }
 
 #[tokio::test]
 async fn the_party_and_the_step_fit_the_error() {
-    let optional = "the broker does not search by time: so what group=g queue=t@a:0 error=a a:1";
-    let behind = "a consumer falls behind group=g cause=\"broker\" remedy=";
+    let optional = "the broker does not search by time: so what event=time_search_failed group=g queue=t@a:0 error=a a:1";
+    let behind = "a consumer falls behind event=consumer_falling_behind group=g cause=\"broker\" remedy=";
     for (line, party, step) in [
         (format!("{optional} silent for 5000 ms"), "broker", "The request timed out."),
         (
@@ -61,11 +64,15 @@ async fn the_party_and_the_step_fit_the_error() {
             "`rmq doctor --topic t`",
         ),
         (
-            "the handler has failed group=g error=the bank: answered 2: busy".into(),
+            "the handler has failed event=handler_failed group=g error=the bank: answered 2: busy".into(),
             "application",
             "list --group g`",
         ),
-        ("the handler has failed, group: \"g\", error: no stock".into(), "application", "list --group g`"),
+        (
+            "the handler has failed, event: \"handler_failed\", group: \"g\", error: no stock".into(),
+            "application",
+            "list --group g`",
+        ),
         (format!("{behind}\"Run `rmq cluster`.\""), "broker", "Run `rmq cluster`."),
         (format!("{behind}\"Run `rmq cluster; reboot`.\""), "broker", "The log line gives the cause"),
     ] {
@@ -79,7 +86,10 @@ async fn the_party_and_the_step_fit_the_error() {
 async fn ever_new_groups_and_errors_are_all_counted_in_a_bounded_number_of_groups() {
     let line = |number: usize| {
         let error = String::from_iter(number.to_string().bytes().map(|digit| char::from(digit + 49)));
-        format!("WARN rocketmq_client: the handler has failed group=g{} error={error}\n", number / 50)
+        format!(
+            "WARN rocketmq_client: the handler has failed event=handler_failed group=g{} error={error}\n",
+            number / 50
+        )
     };
     let summary = summary_of(&String::from_iter((0..1_000).map(line))).await;
     let groups = summary["warnings"].as_array().unwrap();
@@ -102,13 +112,11 @@ async fn a_warning_is_recognised_by_its_event_whatever_its_text() {
         json!({ "level": "WARN", "target": "rocketmq_client", "message": format!("new words {fields}") })
             .to_string(),
         json!({ "log": format!("WARN new words {fields}") }).to_string(),
-        // As 0.1.6 wrote it.
-        r#"WARN rocketmq_client: a message was moved to the dead letters group="billing""#.into(),
     ];
     let foreign = format!("WARN shop::orders: new words {fields}");
     let summary = summary_of(&format!("{}\n{foreign}", lines.join("\n"))).await;
     let expected = json!([{
-        "event": "message_dead_lettered", "finding": "a message was moved to the dead letters",
+        "event": "message_dead_lettered", "finding": "message_dead_lettered",
         "party": "application", "parties": ["application"], "broker": null, "group": "billing",
         "affected": lines.len(), "related": [],
     }]);
@@ -148,8 +156,9 @@ async fn each_cause_of_a_changed_position_has_its_own_advice() {
         ("overtaken", "broker", "cut off"),
         ("chosen", "application", "choose_start"),
     ] {
-        let line =
-            format!("WARN rocketmq_client: a consumer continues at another offset of a queue cause={cause}");
+        let line = format!(
+            "WARN rocketmq_client: a consumer continues at another offset of a queue event=position_changed cause={cause}"
+        );
         let warning = &summary_of(&line).await["warnings"][0];
         let next = warning["next"].as_str().unwrap();
         assert!(warning["party"] == party && next.contains(advice), "{warning}");

@@ -163,7 +163,8 @@ async fn buffered_messages_of_a_client_that_ends_go_to_another_at_once() {
     let cluster = Cluster::start().await;
     cluster.send((0..20).map(|number| number.to_string())).await;
     let ending = Client::builder().namesrv(cluster.broker.namesrv().as_str()).build().unwrap();
-    let consumer = ending.pop_consumer("billing", "orders").start(StartPosition::Earliest).poll_time(500 * MS);
+    let consumer =
+        ending.pop_consumer("billing", "orders").start(StartPosition::Earliest).poll_time(500 * MS);
     let consumer = consumer.build().unwrap();
     receive(&consumer).await.ack().await.unwrap();
     consumer.shutdown(10 * SECOND).await;

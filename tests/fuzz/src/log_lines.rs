@@ -75,16 +75,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
 }
 
 const LINES: [&str; 12] = [
-    r#"level=warn target=rocketmq_client message="the handler has failed" group=g error="no stock""#,
-    r#"{"level":40,"msg":"a consumer falls behind","group":"g","cause":"failures","target":"rocketmq_client"}"#,
-    "WARN rocketmq_client: a broker is unhealthy broker=\"a\" cause=\"refusing\" error=a a:1 AwaitingResponse Refused RMQ-C08 (the broker \
+    r#"level=warn target=rocketmq_client message="the handler has failed" event=handler_failed group=g error="no stock""#,
+    r#"{"level":40,"msg":"a consumer falls behind","event":"consumer_falling_behind","group":"g","cause":"failures","target":"rocketmq_client"}"#,
+    "WARN rocketmq_client: a broker is unhealthy event=broker_unhealthy broker=\"a\" cause=\"refusing\" error=a a:1 AwaitingResponse Refused RMQ-C08 (the broker \
      answered 2: busy) 7 ms",
-    "WARN rocketmq_client: a consumer falls behind group=g queue=t@a:1 lag=9 cause=\"broker\" remedy=\"Run `rmq doctor --group GROUP`.\"",
+    "WARN rocketmq_client: a consumer falls behind event=consumer_falling_behind group=g queue=t@a:1 lag=9 cause=\"broker\" remedy=\"Run `rmq doctor --group GROUP`.\"",
     "RMQ-T01 deadline expired: message to t ended in AwaitingResponse (Unknown) after 5 ms of 5 ms; attempts: a a:1 \
      AwaitingResponse Unknown RMQ-T01 (deadline expired, heard 2 ms ago, client stalled for 3 ms) 5 ms; message id 0A",
     "RMQ-T09 connection lost: request 310 to a:1 ended in Writing (NotSent) after 5 ms of no limit",
     "WARN rocketmq_client: topic=\"a|\\\"b\" error=broker a: [::1]:10911 answered 17: topic orders is unknown",
-    "WARN rocketmq_client: a broker has refused a notice broker=a status=16 remark=check signature failed",
+    "WARN rocketmq_client: a broker has refused a notice event=registration_refused broker=a status=16 remark=check signature failed",
     "WARN rocketmq::request: 3 requests failed like this one: late, code_id: \"RMQ-T01\", stage: \"Connect\", \
      certainty: \"NotSent\", elapsed_ms: 9, connect_ms: 18446744073709551615, folded: 4294967295",
     concat!(
