@@ -1,11 +1,6 @@
 //! The state of a consumer group.
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    ops::Range,
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt, ops::Range, time::Duration};
 
 use rocketmq_transport::Excerpt;
 

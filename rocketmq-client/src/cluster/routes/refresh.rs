@@ -71,10 +71,7 @@ impl Routes {
 
     /// Waits up to [`MAX_STALE_WAIT`] for the lookup in progress. Returns the replacement for `stale`, if
     /// there is one then.
-    pub(crate) fn settled<'a>(
-        &'a self,
-        stale: StaleRoute<'a>,
-    ) -> BoxFuture<'a, Option<Arc<PublishRoute>>> {
+    pub(crate) fn settled<'a>(&'a self, stale: StaleRoute<'a>) -> BoxFuture<'a, Option<Arc<PublishRoute>>> {
         boxed(async move {
             self.lookup_settled(stale.topic, RequestDeadline::never()).await;
             self.replacement(&stale)

@@ -27,7 +27,7 @@ pub(crate) struct LogCall {
     pub(crate) fields: Vec<String>,
 }
 
-/// Returns the log calls of the workspace at `root`, which may be an earlier release.
+/// Returns the log calls of the workspace at `root`.
 pub(crate) fn scan(root: &Path) -> Result<Sources> {
     scan_folders(root, &["rocketmq-client/src", "rocketmq-transport/src"])
 }

@@ -1,8 +1,8 @@
-//! The warnings of both crates and the events that `rmq explain` knows are the same.
+//! The log calls of both crates agree with the events that `rmq explain` knows, and with the manual.
 
 mod log_calls;
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use rocketmq_client::explain::EVENTS;
 
@@ -28,4 +28,18 @@ fn each_line_about_a_consumer_names_its_group() {
     assert!(!calls.is_empty());
     calls.retain(|call| call.level != "debug" && !call.fields.iter().any(|field| field == "group"));
     assert!(calls.is_empty(), "{calls:?}");
+}
+
+#[test]
+fn each_documented_log_line_is_written() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let page = fs::read_to_string(root.join("docs/observability.md")).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with("Log lines")).unwrap();
+    let mut lines =
+        Vec::from_iter(section.lines().filter_map(|row| row.strip_prefix("| `")?.split(['`', '…']).next()));
+    assert!(!lines.is_empty());
+    let messages =
+        Vec::from_iter(log_calls::scan(&root).unwrap().calls.into_iter().filter_map(|call| call.message));
+    lines.retain(|line| !messages.iter().any(|message| message.starts_with(line)));
+    assert!(lines.is_empty(), "no macro writes these: {lines:?}");
 }
