@@ -6,9 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rocketmq_client::{
-    Client, EmbeddedBroker, HandlerError, Message, MessageFilter, QueuePosition, ReceivedMessage,
-};
+use rocketmq_client::{Client, EmbeddedBroker, HandlerError, Message, MessageFilter, ReceivedMessage};
 use tokio::{sync::watch, time::sleep};
 
 #[tokio::main]
@@ -22,12 +20,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // A batch contains consecutive messages from one queue. If its insert fails, the batch is retried before
     // any later message of that queue.
-    let consumer = client
-        .group_consumer("writers")
-        .subscribe("readings", MessageFilter::All)
-        .start(QueuePosition::Earliest)
-        .ordered()
-        .build()?;
+    let consumer =
+        client.group_consumer("writers").subscribe("readings", MessageFilter::All).ordered().build()?;
     consumer.start().await?;
 
     let database = watch::Sender::new(Table::default());

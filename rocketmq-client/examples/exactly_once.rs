@@ -36,9 +36,6 @@ fn spawn_writer(client: &Client, database: Database) -> Result<RunHandle, Box<dy
         .subscribe(TOPIC, MessageFilter::All)
         // A stored offset only covers all earlier messages if they are processed in order.
         .ordered()
-        // With the default start, a new group would first commit the queues' end offsets, and warn about
-        // skipped messages.
-        .start(QueuePosition::Earliest)
         .choose_start(move |queue| {
             offsets.clone().call(move |connection| {
                 let stored = next_offset(connection, &queue)?;

@@ -2,7 +2,7 @@
 
 use std::{error::Error, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
+use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -15,12 +15,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let receipt = producer.send(Message::new("orders", "two apples").with_tag("fruit")).await?;
     println!("{} is stored in {}", receipt.message_id(), receipt.queue());
 
-    // Start a new group at the oldest stored message.
-    let consumer = client
-        .group_consumer("billing")
-        .subscribe("orders", MessageFilter::All)
-        .start(QueuePosition::Earliest)
-        .build()?;
+    // A new group starts at the oldest stored message.
+    let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
     let order = consumer.receive().await?;
     println!("received {:?}", String::from_utf8_lossy(order.body()));
     // Without the ack, the message would be delivered again.

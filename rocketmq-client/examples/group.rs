@@ -3,7 +3,7 @@
 
 use std::{error::Error, num::NonZeroUsize, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, GroupConsumer, Message, MessageFilter, QueuePosition};
+use rocketmq_client::{Client, EmbeddedBroker, GroupConsumer, Message, MessageFilter};
 use tokio::sync::mpsc;
 
 #[tokio::main]
@@ -36,7 +36,6 @@ async fn join(
         .group_consumer("billing")
         .subscribe("orders", MessageFilter::All)
         .subscribe("refunds", MessageFilter::All)
-        .start(QueuePosition::Earliest)
         // Each customer's messages are processed in order. Different customers are processed concurrently.
         .ordered_by_key()
         .on_assigned(move |queues| println!("{name} takes {} queues", queues.len()))

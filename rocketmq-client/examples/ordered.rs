@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
+use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -20,12 +20,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Every consumer in the group must set `ordered`. A message is only delivered after the previous one in
     // its queue is acked.
-    let consumer = client
-        .group_consumer("history")
-        .subscribe("events", MessageFilter::All)
-        .start(QueuePosition::Earliest)
-        .ordered()
-        .build()?;
+    let consumer =
+        client.group_consumer("history").subscribe("events", MessageFilter::All).ordered().build()?;
     let mut history: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for _ in 0..9 {
         let event = consumer.receive().await?;

@@ -3,17 +3,12 @@
 use std::{error::Error, time::Duration};
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, Message, MessageFilter, QueuePosition, RequestError, SendOptions,
-    transport::RequestDeadline,
+    Client, EmbeddedBroker, Message, MessageFilter, RequestError, SendOptions, transport::RequestDeadline,
 };
 
 /// Replies to each request with the price of a fruit. Normally this would run in another process.
 async fn reply_to_all(client: Client) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let consumer = client
-        .group_consumer("prices")
-        .subscribe("price-requests", MessageFilter::All)
-        .start(QueuePosition::Earliest)
-        .build()?;
+    let consumer = client.group_consumer("prices").subscribe("price-requests", MessageFilter::All).build()?;
     let producer = client.producer("prices").build()?;
     loop {
         let request = consumer.receive().await?;

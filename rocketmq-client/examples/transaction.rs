@@ -8,8 +8,7 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, Message, MessageFilter, QueuePosition, ReceivedMessage, SendOptions,
-    TransactionState,
+    Client, EmbeddedBroker, Message, MessageFilter, ReceivedMessage, SendOptions, TransactionState,
 };
 
 /// The orders that are stored. All processes of the producer group need the same database.
@@ -78,11 +77,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    let consumer = client
-        .group_consumer("billing")
-        .subscribe("orders", MessageFilter::All)
-        .start(QueuePosition::Earliest)
-        .build()?;
+    let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
     let mut billed = Bills::new();
     while billed.len() < 2 {
         let order = consumer.receive().await?;

@@ -223,7 +223,13 @@ impl PopConsumerBuilder {
             StartPosition::Latest => QueuePosition::Latest,
         };
         // Like the broker, start at offset 0 if the queue's first message is still in memory.
-        let rule = StartRule { position, young_queues: Uncommitted::Zero, queues: None, is_stored: true };
+        let rule = StartRule {
+            position,
+            is_default: false,
+            young_queues: Uncommitted::Zero,
+            queues: None,
+            is_stored: true,
+        };
         let store = OffsetStore::new(Arc::clone(&self.client), Arc::clone(&self.common.group), None, None);
         let group = GroupStart::new(Arc::new(store), poller.monitor.clone(), rule);
         BrokerStarts::new(group, Arc::clone(&poller.settler), self.common.filter.clone(), self.order)

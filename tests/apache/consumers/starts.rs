@@ -1,9 +1,9 @@
-//! Where consumers begin in a queue: a group gets every message from its first start on, and with `Latest` no
-//! older ones.
+//! Where consumers begin in a queue: a group gets every stored message, or with `Latest` every message from
+//! its first start on.
 
 use std::sync::{Arc, OnceLock};
 
-use rocketmq_client::{AllocationStrategy, Client, MessageFilter, MessageQueue};
+use rocketmq_client::{AllocationStrategy, Client, MessageFilter, MessageQueue, QueuePosition};
 use rocketmq_tests::{any_consumer::AnyConsumer, apache::Cluster};
 use rocketmq_transport::test_support::LogSink;
 use serde_json::Value;
@@ -16,6 +16,20 @@ use crate::support::{
     setup::{BUDGET, ChangedSetting, cluster_for_consumers, cluster_of_version_four, pair},
 };
 
+/// An existing group looks the same if its offsets are all at a broker that is missing from the route.
+#[tokio::test(flavor = "multi_thread")]
+async fn by_default_a_group_without_a_visible_offset_skips_no_stored_message() {
+    for (cluster, kinds) in [(cluster_for_consumers(), Kind::ALL), (cluster_of_version_four(), Kind::PULLING)]
+    {
+        for_all(&cases(cluster, "default-start", 2, kinds), async |case| {
+            let sent = case.send(20).await;
+            let consumer = case.started(case.consumer(&client_with_old_queues(cluster))).await;
+            case.receive_all(&consumer, &sent).await;
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_first_message() {
     let cluster = cluster_for_consumers();
@@ -23,7 +37,7 @@ async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_fi
         consume_and_stop(case, &case.client()).await;
         cluster.create_topic(&case.name, 4).expect("a running broker");
         let sent = case.send(10).await;
-        case.receive_all(&case.consumer(&client_with_old_queues(cluster)), &sent).await;
+        case.receive_all(&case.at_latest(&client_with_old_queues(cluster)), &sent).await;
     })
     .await;
 }
@@ -59,7 +73,7 @@ async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_i
             }
         });
         let (case, _, sent) = &*shared;
-        let consumer = case.started(case.consumer(&client)).await;
+        let consumer = case.started(case.at_latest(&client)).await;
         case.receive_all(&consumer, sent.get_or_init(|| case.send(1)).await).await;
     })
     .await;
@@ -79,7 +93,7 @@ async fn the_first_consumer_of_a_group_stores_the_end_of_every_old_queue_and_say
         first.shutdown(BUDGET).await;
 
         let sent = case.send(1).await;
-        let second = case.consumer(&client_with_old_queues(&cluster));
+        let second = case.at_latest(&client_with_old_queues(&cluster));
         assert_eq!(case.receive_all(&second, &sent).await, 0, "{}: old messages", case.name);
     })
     .await;
@@ -141,9 +155,11 @@ fn with_fewest_queues(case: &Case, client: &Client) -> AnyConsumer {
     match case.kind {
         Kind::Group => {
             let member = client.group_consumer(name).subscribe(name, MessageFilter::All);
-            AnyConsumer::Group(member.strategy(NoQueues).build().expect("valid settings"))
+            AnyConsumer::Group(
+                member.start(QueuePosition::Latest).strategy(NoQueues).build().expect("valid settings"),
+            )
         }
-        Kind::Pull | Kind::Pop => case.consumer(client),
+        Kind::Pull | Kind::Pop => case.at_latest(client),
     }
 }
 
@@ -304,7 +320,10 @@ mod slow {
         case.send(100).await;
         cluster.create_topic("before-rollout", 4).expect("a running broker");
         let member = |client: Client| {
-            client.group_consumer(&*case.name).subscribe("before-rollout", MessageFilter::All)
+            client
+                .group_consumer(&*case.name)
+                .subscribe("before-rollout", MessageFilter::All)
+                .start(QueuePosition::Latest)
         };
         let old = case.started(AnyConsumer::Group(member(case.client()).build().unwrap())).await;
         let new = member(client_with_old_queues(cluster)).subscribe(&*case.name, MessageFilter::All);
@@ -339,7 +358,7 @@ mod slow {
         };
         wait_for("another master", RESTART, elected).unwrap_or_else(|error| panic!("{error}"));
         for_all(backlogs, async |(case, backlog)| {
-            case.receive_all(&case.consumer(&client_with_old_queues(&cluster)), &backlog).await;
+            case.receive_all(&case.at_latest(&client_with_old_queues(&cluster)), &backlog).await;
         })
         .await;
     }

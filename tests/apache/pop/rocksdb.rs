@@ -36,7 +36,7 @@ async fn a_consumer_that_reaches_its_broker_late_gets_what_was_sent_since_its_st
             header
         }
     });
-    let consumer = case.consumer(&client);
+    let consumer = case.at_latest(&client);
     // A start that has taken more than 5 s searches for the end that each queue had when the start began.
     let (started, sent) = tokio::join!(timeout(Duration::from_secs(6), consumer.start()), async {
         sleep(Duration::from_secs(1)).await;

@@ -71,9 +71,26 @@ impl Case {
         client_at(self.namesrv)
     }
 
-    /// A consumer with default settings, so a new group begins at `Latest`.
+    /// A consumer with default settings, so a new group begins at `Earliest`.
     pub(crate) fn consumer(&self, client: &Client) -> AnyConsumer {
         self.filtered(client, MessageFilter::All)
+    }
+
+    /// A consumer whose new group begins at `Latest`.
+    pub(crate) fn at_latest(&self, client: &Client) -> AnyConsumer {
+        let (name, start) = (&*self.name, rocketmq_client::QueuePosition::Latest);
+        let built = match self.kind {
+            Kind::Group => {
+                let member = client.group_consumer(name).subscribe(name, MessageFilter::All);
+                member.start(start).build().map(AnyConsumer::Group)
+            }
+            Kind::Pull => client.pull_consumer(name, name).start(start).build().map(AnyConsumer::Pull),
+            Kind::Pop => {
+                let consumer = client.pop_consumer(name, name).ack_timeout(BUDGET);
+                consumer.start(rocketmq_client::StartPosition::Latest).build().map(AnyConsumer::Pop)
+            }
+        };
+        built.expect("the settings are valid")
     }
 
     pub(crate) fn filtered(&self, client: &Client, filter: MessageFilter) -> AnyConsumer {

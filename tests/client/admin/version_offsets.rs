@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rocketmq_client::{BrokerSelection, Client, DeadLetterFilter, ResetPoint, TimeBoundary};
+use rocketmq_client::{BrokerSelection, Client, DeadLetterFilter, QueuePosition, ResetPoint, TimeBoundary};
 use rocketmq_transport::{Command, HeaderEncoding, test_support::LogSink};
 use tokio::time::{Instant, timeout};
 
@@ -185,7 +185,7 @@ async fn a_start_that_may_not_apply_is_warned_of() {
             _ => None,
         });
         let log = LogSink::install();
-        let consumer = builder(&network.client()).build().unwrap();
+        let consumer = builder(&network.client()).start(QueuePosition::Latest).build().unwrap();
         assert_eq!(receive(&consumer).await.queue_offset(), 0);
         assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
     }
@@ -203,7 +203,7 @@ async fn a_guessed_zero_does_not_send_a_read_only_consumer_back() {
             303 => Some(if began.elapsed().as_secs() < 1 { body(NO_OFFSET) } else { later }),
             _ => None,
         });
-        let consumer = builder(&network.client()).read_only().build().unwrap();
+        let consumer = builder(&network.client()).start(QueuePosition::Latest).read_only().build().unwrap();
         timeout(Duration::from_secs(60), consumer.receive()).await.expect_err("no old message");
     }
 }

@@ -3,7 +3,7 @@
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
-    Certainty, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, Stage, StageClock,
+    Certainty, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, Stage, StageClock, StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
 
@@ -29,11 +29,11 @@ async fn a_new_group_receives_what_was_sent_to_a_new_topic_before() {
 }
 
 #[tokio::test]
-async fn a_new_group_begins_an_old_topic_after_its_last_message() {
+async fn at_latest_a_new_group_begins_an_old_topic_after_its_last_message() {
     let broker = EmbeddedBroker::builder().topic("orders", 1).old_topics().start().await.unwrap();
     send(&broker, order()).await;
     let client = send(&broker, order()).await;
-    let consumer = build(client.pop_consumer("billing", "orders"));
+    let consumer = build(client.pop_consumer("billing", "orders").start(StartPosition::Latest));
     consumer.start().await.unwrap();
     send(&broker, order()).await;
     assert_eq!(next(&consumer).await.queue_offset(), 2);

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use rocketmq_client::{InvalidOffset, MessageFilter, MessageQueue, QueuePosition, TimeBoundary};
+use rocketmq_client::{
+    InvalidOffset, MessageFilter, MessageQueue, QueuePosition, StartPosition, TimeBoundary,
+};
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::{sleep, timeout};
 
@@ -295,7 +297,7 @@ async fn a_start_by_time_counts_only_the_stored_messages_that_it_skips_and_needs
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_whose_offsets_are_all_at_a_missing_broker_warns_of_the_backlog_that_it_skips() {
+async fn a_group_whose_offsets_are_all_at_a_missing_broker_skips_its_backlog_only_at_latest_and_warns() {
     let log = LogSink::install();
     let client = || {
         let cluster = Cluster::with(1, 7);
@@ -306,9 +308,15 @@ async fn a_group_whose_offsets_are_all_at_a_missing_broker_warns_of_the_backlog_
         cluster.brokers().queue(&queue(0)).is_on_disk = true;
         cluster.host().client().build().unwrap()
     };
-    assert!(ack_rest(&member(&client()).build().unwrap()).await.is_empty());
-    assert!(ack_rest(&client().pull_consumer(GROUP, "orders").build().unwrap()).await.is_empty());
-    assert!(ack_rest(&client().pop_consumer(GROUP, "orders").build().unwrap()).await.is_empty());
+    let (pull, pop) = (|| client().pull_consumer(GROUP, "orders"), || client().pop_consumer(GROUP, "orders"));
+    assert_eq!(ack_rest(&member(&client()).build().unwrap()).await.len(), 7);
+    assert_eq!(ack_rest(&pull().build().unwrap()).await.len(), 7);
+    assert_eq!(ack_rest(&pop().build().unwrap()).await.len(), 7);
+    assert!(log.with_event("start_skips_messages").is_empty());
+
+    assert!(ack_rest(&member(&client()).start(QueuePosition::Latest).build().unwrap()).await.is_empty());
+    assert!(ack_rest(&pull().start(QueuePosition::Latest).build().unwrap()).await.is_empty());
+    assert!(ack_rest(&pop().start(StartPosition::Latest).build().unwrap()).await.is_empty());
     assert_eq!(values(&log, "start_skips_messages", "passed"), ["7"; 3]);
 }
 
@@ -318,7 +326,8 @@ async fn a_new_pop_group_that_may_not_read_or_store_its_offsets_says_that_the_br
         let log = LogSink::install();
         let host = Cluster::with(1, 3).host();
         host.fail(code, Fault::Refuse(16, "User:alice has no permission"));
-        let consumer = host.client().build().unwrap().pop_consumer(GROUP, "orders").build().unwrap();
+        let builder = host.client().build().unwrap().pop_consumer(GROUP, "orders");
+        let consumer = builder.start(StartPosition::Latest).build().unwrap();
         consumer.start().await.unwrap();
         assert_eq!(log.with_message("the broker decides where new queues begin").len(), 1, "request {code}");
     }

@@ -9,7 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use rocketmq_client::{Client, HandlerError, MessageConsumer, MessageQueue, ReceivedMessage};
+use rocketmq_client::{
+    Client, HandlerError, MessageConsumer, MessageQueue, QueuePosition, ReceivedMessage, StartPosition,
+};
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -170,16 +172,25 @@ async fn assert_new_group_starts<C: MessageConsumer>(build: fn(&Client) -> C) {
 #[tokio::test(start_paused = true)]
 async fn the_member_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| member(client).build().unwrap()).await;
+    assert_new_group_starts(|client| member(client).start(QueuePosition::Latest).build().unwrap()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_pull_consumer_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| client.pull_consumer(GROUP, "orders").build().unwrap()).await;
+    assert_new_group_starts(|client| {
+        client.pull_consumer(GROUP, "orders").start(QueuePosition::Latest).build().unwrap()
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_pop_consumer_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
+    assert_new_group_starts(|client| {
+        client.pop_consumer(GROUP, "orders").start(StartPosition::Latest).build().unwrap()
+    })
+    .await;
 }
 
 async fn assert_start_fails<C: MessageConsumer>(build: fn(&Client) -> C) {

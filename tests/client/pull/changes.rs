@@ -92,6 +92,15 @@ fn of_all_queues(network: &Network) -> PullConsumer {
     network.client().pull_consumer("audit", "orders").build().expect("valid settings")
 }
 
+fn at_latest(network: &Network) -> PullConsumer {
+    network
+        .client()
+        .pull_consumer("audit", "orders")
+        .start(QueuePosition::Latest)
+        .build()
+        .expect("valid settings")
+}
+
 /// Receives and acks until no message arrives for a minute. Returns the offsets.
 async fn drain(consumer: &PullConsumer) -> Vec<i64> {
     let mut offsets = Vec::new();
@@ -108,7 +117,7 @@ async fn a_queue_that_was_added_while_the_group_was_stopped_begins_at_its_first_
     for (committed, expected) in [(&[(0, 5), (1, 5)][..], 5), (&[(0, 0), (1, 0)], 15), (&[], 0)] {
         let network = network(THREE_QUEUES);
         serve(&network, "a:1", &Store::with(5, committed));
-        assert_eq!(drain(&of_all_queues(&network)).await.len(), expected, "{committed:?}");
+        assert_eq!(drain(&at_latest(&network)).await.len(), expected, "{committed:?}");
     }
 }
 
@@ -116,14 +125,14 @@ async fn a_queue_that_was_added_while_the_group_was_stopped_begins_at_its_first_
 async fn a_broker_that_was_added_is_not_skipped_because_the_one_with_the_offsets_is_down() {
     let network = network(TWO_BROKERS);
     serve(&network, "b:1", &Store::with(3, &[]));
-    assert_eq!(drain(&of_all_queues(&network)).await, [0, 1, 2]);
+    assert_eq!(drain(&at_latest(&network)).await, [0, 1, 2]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_end_of_a_queue_is_that_at_the_start_or_seek_although_its_broker_responds_later() {
     for seeks in [false, true] {
         let (network, store) = (network(ONE_BROKER), Store::with(5, &[]));
-        let consumer = builder(&network.client()).build().unwrap();
+        let consumer = builder(&network.client()).start(QueuePosition::Latest).build().unwrap();
         if seeks {
             consumer.seek([queue(0)], QueuePosition::Latest);
         }
@@ -138,7 +147,7 @@ async fn the_end_of_a_queue_is_that_at_the_start_or_seek_although_its_broker_res
 async fn the_start_of_a_new_group_is_committed_before_the_first_interval() {
     let (network, store) = (network(ONE_BROKER), Store::with(5, &[]));
     serve(&network, "a:1", &store);
-    let consumer = of_all_queues(&network);
+    let consumer = at_latest(&network);
     timeout(SECOND, consumer.receive()).await.expect_err("no new message");
     assert_eq!(lock(&store).committed, [(0, 5), (1, 5)].into());
 }
@@ -267,11 +276,13 @@ async fn a_consumer_starts_at_a_replica_which_may_not_have_copied_the_offset_yet
         assert_eq!(lock(&replica).committed[&0], 10);
 
         // Without a committed offset, the consumer first waits for the master.
-        let network = self::network(route);
-        serve(&network, "a:2", &Store::with(10, &[]));
-        let consumer = of_all_queues(&network);
-        timeout(290 * SECOND, consumer.receive()).await.unwrap_err();
-        assert_eq!(drain(&consumer).await, Vec::from_iter(0..10));
+        for build in [of_all_queues, at_latest] {
+            let network = self::network(route);
+            serve(&network, "a:2", &Store::with(10, &[]));
+            let consumer = build(&network);
+            timeout(290 * SECOND, consumer.receive()).await.unwrap_err();
+            assert_eq!(drain(&consumer).await, Vec::from_iter(0..10));
+        }
     }
 }
 

@@ -100,7 +100,7 @@ async fn a_consumer_of_new_messages_misses_none_of_a_queue_that_is_added_later()
         _ => answer(0, ""),
     });
     let client = network.client();
-    let consumer = client.pull_consumer("audit", "orders").build().unwrap();
+    let consumer = client.pull_consumer("audit", "orders").start(QueuePosition::Latest).build().unwrap();
     assert!(timeout(SECOND, consumer.receive()).await.is_err());
     routes.set(Reply::Body(Duration::ZERO, THREE_QUEUES));
     let message = receive(&consumer).await;

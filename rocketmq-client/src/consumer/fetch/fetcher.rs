@@ -152,14 +152,13 @@ impl Fetcher {
         let consumer = ConsumerMonitor::new();
         let topic = |topic: ConsumerSettings| {
             let monitor = consumer.topic(topic.monitor_settings(&client, queues.as_deref()));
+            // The retry topic starts at 0, as in the Java client. Querying its first offset would need an
+            // extra permission.
+            let start =
+                if monitor.settings.is_optional { Some(QueuePosition::Offset(0)) } else { settings.start };
             let rule = StartRule {
-                // The retry topic starts at 0, as in the Java client. Querying its first offset would need an
-                // extra permission.
-                position: if monitor.settings.is_optional {
-                    QueuePosition::Offset(0)
-                } else {
-                    settings.start
-                },
+                position: start.unwrap_or(settings.rules.default_start),
+                is_default: start.is_none(),
                 young_queues: settings.rules.young_queues,
                 queues: queues.clone(),
                 is_stored: settings.commits_by_itself(),

@@ -30,7 +30,8 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct FetchSettings {
     pub(crate) rules: Rules,
-    pub(crate) start: QueuePosition,
+    /// `None` for the [default](Rules::default_start).
+    pub(crate) start: Option<QueuePosition>,
     /// Takes precedence over the group's committed offset, except in the retry topic.
     pub(crate) choose_start: Option<Hook<MessageQueue, Option<QueuePosition>>>,
     pub(crate) invalid_offset: InvalidOffset,
@@ -72,6 +73,8 @@ pub(crate) struct Rules {
     pub(crate) has_strict_quotas: bool,
     /// Whether handler results and durations are recorded, for operators who query a member.
     pub(crate) keeps_statistics: bool,
+    /// Where a queue without a committed offset starts, unless the application has set that.
+    pub(crate) default_start: QueuePosition,
     /// Where a new group starts a queue whose first message is still in the broker's memory: at offset 0, or
     /// at the configured start position.
     pub(crate) young_queues: Uncommitted,
@@ -90,7 +93,7 @@ impl FetchSettings {
     pub(crate) const fn new(rules: Rules) -> Self {
         Self {
             rules,
-            start: QueuePosition::Latest,
+            start: None,
             choose_start: None,
             invalid_offset: InvalidOffset::Earliest,
             order: Order::None,
@@ -106,6 +109,10 @@ impl FetchSettings {
     pub(crate) fn check(&self) -> Result<(), BuildError> {
         self.retry.check()?;
         check("max_pulls_per_queue", (1..=256).contains(&self.max_pulls), "must be 1 to 256")
+    }
+
+    pub(crate) fn start_position(&self) -> QueuePosition {
+        self.start.unwrap_or(self.rules.default_start)
     }
 
     pub(crate) const fn is_ordered(&self) -> bool {

@@ -97,14 +97,17 @@ impl GroupConsumerBuilder {
     }
 
     /// Sets where to start in a queue for which the group has no committed offset. Default
-    /// [`QueuePosition::Latest`].
+    /// [`QueuePosition::Earliest`], so unlike in Java, a new group reads all stored messages. The default of
+    /// a [broadcasting](Self::broadcast) member is [`QueuePosition::Latest`].
     ///
     /// `Latest` applies only to a new group. If another queue of the topic has a committed offset, or a
-    /// broker cannot be queried, the queue starts at its first message. As in Java, a new group starts at
-    /// offset 0 if the broker still has that message in memory. With a new [`broadcast`](Self::broadcast)
-    /// file, `Latest` always means the end of the queue.
+    /// broker cannot be queried, the queue starts at its first message. An existing group looks new, and
+    /// skips its backlog, if all its offsets are at brokers that are missing from the route.
+    ///
+    /// As in Java, `Latest` starts a queue at offset 0 if the broker still has that message in memory. With a
+    /// new broadcast file, it always means the end of the queue.
     pub const fn start(mut self, position: QueuePosition) -> Self {
-        self.fetch.start = position;
+        self.fetch.start = Some(position);
         self
     }
 
@@ -444,7 +447,11 @@ impl GroupConsumerBuilder {
         let is_within =
             |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
         fetch.check()?;
-        check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must not be negative")?;
+        check(
+            "start",
+            !matches!(fetch.start_position(), QueuePosition::Offset(..0)),
+            "must not be negative",
+        )?;
         check("max_span", fetch.max_span != Some(0), "must be at least 1")?;
         check("handover_timeout", is_within(&settings.handover_timeout, 30), "must be 1 ms to 30 s")?;
         check("rebalance_interval", is_within(&settings.rebalance_interval, 20), "must be 1 ms to 20 s")?;
@@ -489,6 +496,8 @@ const CLUSTERING: Rules = Rules {
     fills_gaps: true,
     has_strict_quotas: false,
     keeps_statistics: true,
+    // A group whose offsets are out of sight looks new, so any later start could skip its backlog.
+    default_start: QueuePosition::Earliest,
     // A Java member may have started at offset 0 of a queue whose first message is still in memory, and not
     // have committed yet.
     young_queues: Uncommitted::Zero,
@@ -502,6 +511,8 @@ const BROADCASTING: Rules = Rules {
     has_dead_letters: false,
     // Failed messages stay in the buffer, and one queue must not fill it with them.
     has_strict_quotas: true,
+    // Each new instance has a new file, and would otherwise read the whole topic.
+    default_start: QueuePosition::Latest,
     young_queues: Uncommitted::NotFound,
     ..CLUSTERING
 };

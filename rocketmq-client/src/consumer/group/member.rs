@@ -200,7 +200,7 @@ impl Member {
             let topic = self.client.routes.namespace().qualify(&topic.name).into_owned();
             SubscriptionData { sub_version, ..SubscriptionData::new(topic, expression_type, &expression) }
         });
-        let start = match self.fetcher.settings.start {
+        let start = match self.fetcher.settings.start_position() {
             QueuePosition::Latest => "CONSUME_FROM_LAST_OFFSET",
             QueuePosition::Earliest | QueuePosition::Offset(_) => "CONSUME_FROM_FIRST_OFFSET",
             QueuePosition::Time(_) => "CONSUME_FROM_TIMESTAMP",

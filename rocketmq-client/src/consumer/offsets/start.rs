@@ -60,6 +60,8 @@ pub(crate) struct GroupStart {
 #[derive(Debug)]
 pub(crate) struct StartRule {
     pub(crate) position: QueuePosition,
+    /// Whether the application has left `position` unset, and so has not asked for a replay.
+    pub(crate) is_default: bool,
     /// [`Uncommitted::Zero`] if a new group starts *young* queues at offset 0. A queue is young while its
     /// first message is still in the broker's memory; the broker then reports 0 for a group without an
     /// offset.
@@ -144,12 +146,16 @@ impl GroupStart {
             let lacked_master = self.store.lacks_master(queue);
             let mut stored = self.stored(queue).await?;
             let mut position = self.position();
-            if stored.is_none() && position == QueuePosition::Latest {
+            if stored.is_none()
+                && (self.rule.is_default || position == QueuePosition::Latest)
+                && (lacked_master || self.store.lacks_master(queue))
+                && since.at.elapsed() < MAX_MASTER_WAIT
+            {
                 // Wait for the master: a replica may simply lack the offset, and the group would then get all
                 // messages again. The caller retries after this error.
-                if (lacked_master || self.store.lacks_master(queue)) && since.at.elapsed() < MAX_MASTER_WAIT {
-                    return Err(OffsetError::NoSuchBroker);
-                }
+                return Err(OffsetError::NoSuchBroker);
+            }
+            if stored.is_none() && position == QueuePosition::Latest {
                 (stored, position) = self.without_offset(queue).await?;
             }
             let offset = match stored {

@@ -53,7 +53,7 @@ impl PopConsumerBuilder {
         Self {
             common,
             client,
-            start: StartPosition::Latest,
+            start: StartPosition::Earliest,
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
             ack_limit: TimeLimit::Silence,
@@ -69,10 +69,10 @@ impl PopConsumerBuilder {
     }
 
     /// Sets where the group begins if it has not consumed the topic before. Default
-    /// [`StartPosition::Latest`].
+    /// [`StartPosition::Earliest`], so unlike in Java, a new group reads all stored messages.
     ///
-    /// If another queue of the topic has a committed offset, or a broker cannot be queried, a queue without
-    /// an offset always starts at its first message.
+    /// Even with [`StartPosition::Latest`], a queue without an offset starts at its first message if another
+    /// queue of the topic has a committed offset, or a broker cannot be queried.
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self

@@ -62,13 +62,15 @@ impl PullConsumerBuilder {
     }
 
     /// Sets where a queue starts if the group has no committed offset for it.
-    /// Default [`QueuePosition::Latest`]: the consumer receives the messages sent after it started, including
-    /// those in queues that are added later.
+    /// Default [`QueuePosition::Earliest`]: a new group reads all stored messages, and a consumer that never
+    /// commits reads them at each start.
     ///
-    /// `Latest` applies only to a new group. If the group has an offset for any of the consumer's other
-    /// queues, or if a broker cannot be queried, the queue starts at its first message.
+    /// With [`QueuePosition::Latest`], the consumer receives the messages sent after it started, including
+    /// those in queues that are added later. That applies only to a new group. If the group has an offset for
+    /// any of the consumer's other queues, or if a broker cannot be queried, the queue starts at its first
+    /// message.
     pub const fn start(mut self, position: QueuePosition) -> Self {
-        self.fetch.start = position;
+        self.fetch.start = Some(position);
         self
     }
 
@@ -263,5 +265,6 @@ const RULES: Rules = Rules {
     fills_gaps: false,
     has_strict_quotas: false,
     keeps_statistics: false,
+    default_start: QueuePosition::Earliest,
     young_queues: Uncommitted::NotFound,
 };

@@ -52,14 +52,14 @@ pub(crate) struct PopRequest<'a> {
 /// Where a consumer group starts in a topic that it has not consumed before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum StartPosition {
-    /// At the first message that is still stored.
+    /// At the first message that is still stored. This is the default.
+    #[default]
     Earliest,
-    /// After the last message of each queue. This is the default, as in the Java client.
+    /// After the last message of each queue, which is the default of the Java client.
     ///
-    /// There is one exception, also as in Java: a queue is read from its first message if no message has been
+    /// There is one exception, as in Java: a queue is read from its first message if no message has been
     /// deleted yet and the first one is still in the broker's memory. That is typical for new topics. A
     /// [`PullConsumer`](crate::PullConsumer) always starts after the last message.
-    #[default]
     Latest,
 }
 

@@ -63,6 +63,11 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
         member = member.start(QueuePosition::Earliest);
         pull = pull.start(QueuePosition::Earliest);
         pop = pop.start(StartPosition::Earliest);
+    } else {
+        // This is the harder start: it must skip the old messages, and no others.
+        member = member.start(QueuePosition::Latest);
+        pull = pull.start(QueuePosition::Latest);
+        pop = pop.start(StartPosition::Latest);
     }
     if let Some(offsets) =
         handler.application.own_offsets.as_ref().filter(|_| defect != Some(Defect::NoHooks))

@@ -63,15 +63,15 @@ pub(crate) struct ConsumeArgs {
     pub(crate) broadcast: Option<PathBuf>,
 
     /// Where to start if the group has not consumed the topic before: `earliest`, `latest`, or a time (not in
-    /// pop mode)
+    /// pop mode) [default: earliest, or latest with --broadcast]
     ///
     /// A time selects the first message stored at or after it. Examples: 2026-05-01T12:00:00+08:00,
     /// "2026-05-01 12:00" or 20260501120000 (both local time), -1h, or Unix time in seconds or milliseconds.
     ///
     /// With `latest`, a new topic is still read from its first message, except in pull mode and with
     /// --broadcast.
-    #[arg(long, value_name = "TIME", default_value = "latest")]
-    pub(crate) from: OffsetPoint,
+    #[arg(long, value_name = "TIME")]
+    pub(crate) from: Option<OffsetPoint>,
 
     /// Receives only messages with one of these tags, such as "fruit || vegetable"
     #[arg(long, value_name = "TAGS")]

@@ -22,12 +22,14 @@ impl GroupSource {
     pub(super) fn new(client: &Client, args: &ConsumeArgs) -> Result<Self, CommandError> {
         let mut builder = client
             .group_consumer(&*args.group)
-            .start(position(args.from))
             .max_body_bytes(args.max_body_bytes)
             .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
         for topic in &args.topics {
             builder = builder.subscribe(topic.as_str(), filter(args));
+        }
+        if let Some(from) = args.from {
+            builder = builder.start(position(from));
         }
         if let Some(file) = &args.broadcast {
             builder = builder.broadcast(file);

@@ -34,7 +34,7 @@ async fn is_known_to_pull(client: &Client, args: &ConsumeArgs) -> bool {
 
 async fn note_used_topics(client: &Client, args: &ConsumeArgs) {
     // A broadcasting member does not use the offsets at the brokers.
-    if matches!(args.from, OffsetPoint::Latest) || args.broadcast.is_some() {
+    if matches!(args.from, None | Some(OffsetPoint::Latest)) || args.broadcast.is_some() {
         return;
     }
     for topic in &args.topics {

@@ -28,9 +28,9 @@ impl PopSource {
         writer: Option<AckWriter>,
     ) -> Result<Self, CommandError> {
         let start = match args.from {
-            OffsetPoint::Earliest => StartPosition::Earliest,
-            OffsetPoint::Latest => StartPosition::Latest,
-            OffsetPoint::Time(_) => {
+            None | Some(OffsetPoint::Earliest) => StartPosition::Earliest,
+            Some(OffsetPoint::Latest) => StartPosition::Latest,
+            Some(OffsetPoint::Time(_)) => {
                 return Err(CommandError::usage("--from with a time needs --mode pull or group"));
             }
         };

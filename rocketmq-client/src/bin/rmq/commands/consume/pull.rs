@@ -31,10 +31,10 @@ impl PullSource {
         let builder = client
             .pull_consumer(&*args.group, &*args.topics[0])
             .filter(filter(args))
-            .start(position(args.from))
             .max_body_bytes(args.max_body_bytes)
             .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
+        let builder = if let Some(from) = args.from { builder.start(position(from)) } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let acks = args.ack != AckArg::None;
         let (builder, replacement) =
