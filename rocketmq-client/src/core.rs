@@ -69,6 +69,9 @@ pub(crate) struct ClientCore {
     /// messages. This keeps receipts, locks and heartbeats from waiting behind a backlog.
     pub(crate) bulk: Transport,
     pub(crate) config: TransportConfig,
+    /// Whether the client may request a broker's settings. With access control they contain passwords, which
+    /// must not travel without TLS.
+    pub(crate) may_read_broker_settings: bool,
     pub(crate) routes: Routes,
     pub(crate) brokers: HealthMonitor,
     pub(crate) log: FailureLogger,
@@ -104,6 +107,7 @@ impl ClientCore {
         let max_reads = settings.max_reads_per_broker;
         let trace_topic = settings.checked_trace_topic()?;
         let propagation = settings.propagation;
+        let may_read_broker_settings = settings.signer.is_none() || settings.has_tls();
         let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
         let BrokerRequests {
             transaction_checkers, replies, subscriptions, other_members, group_members, ..
@@ -132,6 +136,7 @@ impl ClientCore {
             bulk: transport.bulk(),
             transport,
             config,
+            may_read_broker_settings,
             brokers,
             routes,
             log,

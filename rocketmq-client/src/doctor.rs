@@ -21,7 +21,7 @@ pub use self::{
     group::{NO_MEMBERS_REMEDY, STRANDED_REMEDY},
     probe::DoctorOptions,
 };
-use crate::{client::ClientBuilder, error::build::BuildError, message::validate, observe::command::fill_all};
+use crate::{client::ClientBuilder, error::build::BuildError, observe::command::fill_all};
 
 /// Checks each step that a request from `client` would take, and returns the results in that order. Once a
 /// server proves unusable, its remaining checks are omitted.
@@ -34,31 +34,11 @@ use crate::{client::ClientBuilder, error::build::BuildError, message::validate, 
 ///
 /// Cancel safe.
 pub async fn diagnose(client: ClientBuilder, options: DoctorOptions) -> Result<Vec<Check>, BuildError> {
-    diagnose_with_producers(client, options, None).await
-}
-
-/// Like [`diagnose`], but also checks that `producer_group` is registered with each master.
-///
-/// # Errors
-///
-/// As for [`diagnose`].
-///
-/// # Cancel safety
-///
-/// Cancel safe.
-pub async fn diagnose_with_producers(
-    client: ClientBuilder,
-    options: DoctorOptions,
-    producer_group: Option<&str>,
-) -> Result<Vec<Check>, BuildError> {
-    if !producer_group.is_none_or(validate::is_group) {
-        return Err(BuildError::Setting { setting: "producer_group", reason: probe::GROUP_RULE });
-    }
     let probe = Probe::new(client.0, options)?;
     let (mut checks, servers) = name_servers::check(&probe).await;
     let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server, &servers));
     checks.extend(brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await);
-    if let Some(name) = producer_group {
+    if let Some(name) = &probe.options.producer_group {
         checks.extend(producers::check(&probe, name, &servers, MAX_BROKERS_AT_ONCE).await);
     }
     if let Some(name) = &probe.options.group {

@@ -57,7 +57,7 @@ pub(crate) async fn doctor(it: &Fixture) -> Result<Support> {
         }
     }
     expected.extend((it.is_behind_proxy() || it.is_before([5, 0, 0])).then_some("no-pop"));
-    let (report, findings) = it.access.doctor(&format!("-t {} --pop", it.name)).await?;
+    let (report, findings) = it.access.doctor(&format!("-t {} --pop --broker-settings", it.name)).await?;
     assert_eq!(findings, expected, "{report}");
     let needs_clock = matches!(it.target.topology, Topology::LeastRights) && it.is_before([5, 4, 0]);
     assert_eq!(report.to_string().contains("the client's clock"), needs_clock, "{report}");

@@ -110,6 +110,15 @@ impl ClientSettings {
         }
     }
 
+    /// Whether the client encrypts its connections. What a custom connector does is unknown.
+    pub(super) const fn has_tls(&self) -> bool {
+        #[cfg(feature = "tls-no-provider")]
+        if self.tls.is_some() {
+            return true;
+        }
+        false
+    }
+
     /// The connector without TLS.
     #[cfg(any(feature = "http-discovery", feature = "tls-no-provider"))]
     pub(crate) fn plain_connector(&self) -> Arc<dyn Connector> {

@@ -88,8 +88,7 @@ async fn run(
     if server.is_replica {
         check_replica_reads(list, &settings);
     } else {
-        let replicas = all.iter().filter(|other| other.is_replica && other.broker == server.broker).count();
-        check_replicas(list, replicas, &settings);
+        check_replicas(list, server, all, &settings);
         check_pop(probe, list, server, version, &settings);
     }
     if probe.has_credentials && !server.is_replica && !server.is_proxy && !version.lacks(Feature::POP) {
@@ -114,9 +113,9 @@ async fn greet(
     let request =
         if server.is_proxy { offset.request(Bytes::new()) } else { GetRuntimeInfo.request(Bytes::new()) };
     match ask(probe, peer, server, request).await {
-        // The statistics read the disk, while the settings are in memory.
+        // The statistics read the disk, while the list of groups is in memory.
         Err(slow) if !server.is_proxy && is_timeout(&slow) => {
-            match ask(probe, peer, server, GetBrokerConfig.request(Bytes::new())).await {
+            match ask(probe, peer, server, GetAllGroups.request(Bytes::new())).await {
                 Err(OperationError::Transport(_)) => Err(slow),
                 answer => Ok((answer?, Some(slow))),
             }
@@ -176,13 +175,17 @@ fn check_version(list: &mut Checklist, version: ServerVersion) {
     }
 }
 
-/// Checks and returns the broker's settings, which are empty if the server does not report them.
+/// Checks and returns the broker's settings, which are empty if they cannot be read.
 async fn check_settings(
     probe: &Probe,
     list: &mut Checklist,
     peer: &Peer,
     server: &AnnouncedServer,
 ) -> Settings {
+    if !(probe.client.may_read_broker_settings || probe.options.reads_broker_settings) {
+        list.skipped("settings", "they contain passwords: use TLS, or pass --broker-settings");
+        return Settings::new();
+    }
     let settings = match probe.call(peer, &GetBrokerConfig).await {
         Ok(settings) => settings,
         Err(error) => {
@@ -244,22 +247,28 @@ fn check_disk(list: &mut Checklist, runtime_info: &Command, settings: &Settings)
     }
 }
 
-/// Only a synchronous master promises that a stored message has a copy.
-fn check_replicas(list: &mut Checklist, replicas: usize, settings: &Settings) {
-    if settings.get("brokerRole").is_none_or(|role| role != "SYNC_MASTER") {
-        return;
-    }
-    if replicas == 0 {
-        let detail = "brokerRole is SYNC_MASTER, but no replica is registered: new messages are not \
-                      replicated";
-        list.finding(
+/// Only a synchronous master promises that a stored message has a copy. If its role is unknown, the route
+/// shows a missing replica only beside brokers that have one.
+fn check_replicas(
+    list: &mut Checklist,
+    master: &AnnouncedServer,
+    all: &[AnnouncedServer],
+    settings: &Settings,
+) {
+    let replicas = Vec::from_iter(all.iter().filter(|server| server.is_replica));
+    let reason = match settings.get("brokerRole") {
+        Some(role) if role == "SYNC_MASTER" => "brokerRole is SYNC_MASTER",
+        None if !replicas.is_empty() => "other brokers have replicas",
+        _ => return,
+    };
+    match replicas.iter().filter(|replica| replica.broker == master.broker).count() {
+        0 => list.finding(
             "replicas",
             "no-replica",
-            detail,
+            format_args!("{reason}, but no replica is registered: new messages are not replicated"),
             "Start the replica, and check its brokerName and name servers.",
-        );
-    } else {
-        list.ok("replicas", format_args!("{replicas} registered"));
+        ),
+        count => list.ok("replicas", format_args!("{count} registered")),
     }
 }
 
@@ -293,7 +302,7 @@ fn check_pop(
             );
         }
         Some(true) => return list.ok("pop", "the broker serves POP"),
-        None => return list.skipped("pop", "the server does not report whether POP is enabled"),
+        None => return list.skipped("pop", "only the broker's settings show whether POP is enabled"),
     };
     if probe.options.needs_pop {
         list.finding("pop", "no-pop", reason, &format!("{remedy}, or use a group consumer."));

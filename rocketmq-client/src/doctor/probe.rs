@@ -19,8 +19,13 @@ pub struct DoctorOptions {
     pub topic: Option<String>,
     /// The consumer group.
     pub group: Option<String>,
+    /// The producer group, which must be registered with each master.
+    pub producer_group: Option<String>,
     /// Whether a broker without POP is a finding.
     pub needs_pop: bool,
+    /// Whether to request a broker's settings even with credentials and without TLS, although they contain
+    /// passwords.
+    pub reads_broker_settings: bool,
     /// The limit of each step.
     pub timeout: Duration,
     /// How long a message must have waited before its queue is watched.
@@ -43,8 +48,10 @@ pub(super) struct Probe {
 impl Probe {
     pub(super) fn new(mut settings: ClientSettings, options: DoctorOptions) -> Result<Self, BuildError> {
         options.topic.as_deref().map_or(Ok(()), validate::existing_topic).map_err(BuildError::Topic)?;
-        if !options.group.as_deref().is_none_or(validate::is_group) {
-            return Err(BuildError::Setting { setting: "group", reason: GROUP_RULE });
+        for (setting, name) in [("group", &options.group), ("producer_group", &options.producer_group)] {
+            if !name.as_deref().is_none_or(validate::is_group) {
+                return Err(BuildError::Setting { setting, reason: GROUP_RULE });
+            }
         }
         settings.transport.connect_timeout = options.timeout;
         Ok(Self {
@@ -91,4 +98,4 @@ impl Probe {
     }
 }
 
-pub(super) const GROUP_RULE: &str = "must have 1 to 255 letters, digits, %, |, _ and -";
+const GROUP_RULE: &str = "must have 1 to 255 letters, digits, %, |, _ and -";

@@ -102,7 +102,7 @@ const FINDINGS: &[DoctorFinding] = &[
         "A server does not serve POP.",
         "Use a GroupConsumer, or a broker of version 5 with timerWheelEnable=true and no proxy.",
     ),
-    finding("no-replica", "A synchronous master has no replica.", "Start the replica."),
+    finding("no-replica", "A master lacks its replica.", "Start the replica."),
     // Access.
     finding("no-credentials", "A server requires credentials.", "Pass --access-key and the secret key."),
     finding("wrong-access-key", "The user is unknown or disabled.", "Correct the key, or enable the user."),

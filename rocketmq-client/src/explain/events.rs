@@ -497,9 +497,8 @@ pub const EVENTS: &[Event] = &[
         title: "another broker may have taken over an address",
         party: AnyOf(&[NameServer, Broker, Network]),
         next: "Bring a name server back if none responds. If the route lists two brokers at this address, \
-               start the missing one, or restart the name servers one by one to drop its name. With `GET` \
-               on the cluster, a consumer would read the running broker meanwhile, but that permission \
-               reveals the passwords of all users (docs/reference/acl.md).",
+               start the missing one, or restart the name servers one by one to drop its name. A consumer \
+               reads the running broker meanwhile if it may ask for its names (docs/reference/acl.md).",
     },
     Event {
         name: "long_polls_queued",

@@ -73,7 +73,9 @@ async fn a_name_that_does_not_resolve_is_not_dialled() {
     let options = DoctorOptions {
         topic: None,
         group: None,
+        producer_group: None,
         needs_pop: false,
+        reads_broker_settings: false,
         timeout: time,
         stuck_after: time,
         watch: time,

@@ -117,13 +117,13 @@ pub(crate) async fn assert_access_findings(
         (alice, "guess", "", &["wrong-secret-key"; 2]),
         ("nobody01", "guess", "", &["wrong-access-key"; 2]),
         (alice, "alicesecret", "-t closed", forbidden_send),
-        (root, "rootsecret", "-g missing", &["no-group"; 2]),
+        (root, "rootsecret", "-g missing --broker-settings", &["no-group"; 2]),
     ] {
         let doctor = Doctor { namesrv: cluster.namesrv(), secret };
         doctor.finds(&format!("--access-key {user} {arguments}"), expected).await;
     }
     let doctor = Doctor { namesrv: cluster.namesrv(), secret: "rootsecret" };
-    let report = doctor.run(&format!("--access-key {root} -g missing")).await.to_string();
+    let report = doctor.run(&format!("--access-key {root} -g missing --broker-settings")).await.to_string();
     // Without the broker's name, the command would fail as soon as another broker has the group.
     assert_eq!(report.matches("rmq group create --group missing --broker ").count(), 2, "{report}");
     let doctor = Doctor { namesrv: cluster.namesrv(), secret: "alicesecret" };
@@ -144,7 +144,7 @@ async fn assert_healthy_and_unchanged(cluster: &Cluster, version: &str) {
     eventually(|| cluster.request(0, GET_BROKER_RUNTIME_INFO, &[], "")).await;
     // With an access key, the doctor also checks permissions.
     for arguments in ["", "-t doctor-healthy", "-g doctor-absent", "-t doctor-healthy -g doctor-absent"] {
-        let report = doctor.finds(&format!("--access-key any {arguments}"), &[]).await;
+        let report = doctor.finds(&format!("--access-key any --broker-settings {arguments}"), &[]).await;
         assert_eq!(step(&report, "version")["detail"], version);
         assert_eq!(["settings", "disk"].map(|name| &step(&report, name)["status"]), ["ok"; 2], "{report}");
     }

@@ -1,5 +1,6 @@
 //! Brokers that require a signature and check permissions.
 
+mod broker_settings;
 mod group;
 mod pop;
 mod rotation;

@@ -40,10 +40,11 @@ use crate::{
         time_limit::{MAX_SILENCE, until_silence},
     },
     consumer::{filter::MessageFilter, offsets::search::Origin},
+    core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
     protocol::{
-        admin::broker_config::GetBrokerConfig,
+        admin::{broker_config::GetBrokerConfig, topic_stats::GetTopicStats},
         operation::{call, server_version},
         route::{BrokerData, TopicRoute},
     },
@@ -144,7 +145,7 @@ async fn is_same_broker(
         None if known_message.is_some() => None,
         None => client.routes.cached_unless_denied(queue.shared_topic()),
     };
-    // The name is asked for last, because the request needs a cluster permission and its response is large.
+    // The name is asked for last, because the request needs a further permission and its response is large.
     if let Some(route) = route
         && let Some(broker) = listed_at(&route, queue, peer)
     {
@@ -153,7 +154,7 @@ async fn is_same_broker(
             if connection.is_some_and(|connection| verified.misnamed.contains(connection)) {
                 return Ok(false);
             }
-            let is_named = has_name(transport, peer, broker).await?;
+            let is_named = has_name(client, transport, peer, broker).await?;
             if !is_named && let Some(connection) = connection {
                 verified.misnamed.insert(peer, connection, client);
             }
@@ -194,7 +195,20 @@ fn listed_at<'a>(route: &'a TopicRoute, queue: &MessageQueue, peer: &Peer) -> Op
 
 /// Whether the server at `peer` is configured as `broker`. The cluster counts too, because names such as
 /// `broker-a` recur in most clusters.
-async fn has_name(transport: &Transport, peer: &Peer, broker: &BrokerData) -> ProbeResult {
+async fn has_name(
+    client: &ClientCore,
+    transport: &Transport,
+    peer: &Peer,
+    broker: &BrokerData,
+) -> ProbeResult {
+    if !client.may_read_broker_settings {
+        // A broker has a topic that is named after its cluster, and lists its queues under its own name. The
+        // settings are better evidence, since the topic of a former cluster name remains.
+        let request = GetTopicStats { topic: &broker.cluster };
+        let stats = call(transport, peer, &request, Bytes::new(), optional_call()).await?;
+        return Ok(stats
+            .is_ok_and(|it| it.offset_table.0.keys().any(|queue| queue.broker_name == broker.broker_name)));
+    }
     let config = call(transport, peer, &GetBrokerConfig, Bytes::new(), optional_call()).await?;
     Ok(config.get("brokerName") == Some(&broker.broker_name)
         && config.get("brokerClusterName") == Some(&broker.cluster))

@@ -75,10 +75,14 @@ impl Master {
         since: Instant,
     ) -> Result<Self, OperationError> {
         let retry_until = since + MAX_MASTER_WAIT;
-        let (info, config) = tokio::try_join!(
-            call_optional(client, peer, &GetRuntimeInfo, retry_until),
-            call_optional(client, peer, &GetBrokerConfig, retry_until)
-        )?;
+        let config = async {
+            if !client.may_read_broker_settings {
+                return Ok(None);
+            }
+            Ok(call_optional(client, peer, &GetBrokerConfig, retry_until).await?.ok())
+        };
+        let (info, config) =
+            tokio::try_join!(call_optional(client, peer, &GetRuntimeInfo, retry_until), config)?;
         let booted = match &info {
             Ok(Ok(info)) => info.table.get("bootTimestamp").and_then(|millis| parse_time(millis)),
             Ok(Err(_)) | Err(_) => None,
@@ -92,7 +96,7 @@ impl Master {
             );
         }
         // Host names are not resolved, because they could resolve differently here than at the broker.
-        let store_host = config.ok().and_then(|config| {
+        let store_host = config.and_then(|config| {
             Some(SocketAddr::new(
                 config.get("brokerIP1")?.parse().ok()?,
                 config.get("listenPort")?.parse().ok()?,
@@ -120,7 +124,7 @@ impl Master {
 /// recreated, and the group starts at the first message. Otherwise it resumes after the last message that
 /// provably predates the outage, or at the first message if there is none.
 ///
-/// If the master's address is unknown (no cluster permission, a proxy, or a host name in `brokerIP1`), an
+/// If the master's address is unknown (its settings cannot be read, or `brokerIP1` is a host name), an
 /// election is detected only after the new master has stored a message.
 pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     offset: i64,

@@ -16,7 +16,8 @@ impl Header for GetBrokerConfig {
 
 impl Operation for GetBrokerConfig {
     const CODE: Code = code::GET_BROKER_CONFIG;
-    /// The values by name. They may include secrets.
+    /// The values by name. They may include passwords, so check
+    /// `ClientCore::may_read_broker_settings` first.
     type Response = BTreeMap<String, String>;
 
     fn decode_response(response: &Command) -> Option<Self::Response> {

@@ -4,7 +4,7 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use rocketmq_client::doctor::{Check, CheckStatus, DoctorOptions, diagnose_with_producers};
+use rocketmq_client::doctor::{Check, CheckStatus, DoctorOptions, diagnose};
 use rocketmq_transport::{Peer, Resolver, Resolving};
 use serde::Serialize;
 use tokio::net::lookup_host;
@@ -41,6 +41,11 @@ pub(crate) struct DoctorArgs {
     #[arg(long)]
     pub(crate) pop: bool,
 
+    /// Checks each broker's settings even with credentials and without TLS. The broker then sends its root
+    /// password unencrypted
+    #[arg(long)]
+    pub(crate) broker_settings: bool,
+
     /// How long a message must have waited before its queue can count as stuck; a bare number is seconds
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds, requires = "group")]
     pub(crate) stuck_after: Duration,
@@ -64,7 +69,18 @@ pub(crate) struct DoctorArgs {
 
 /// Checks a set-up, and prints each step.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
-    let DoctorArgs { topic, group, producer_group, pop, stuck_after, watch, timeout, output, connect } = args;
+    let DoctorArgs {
+        topic,
+        group,
+        producer_group,
+        pop,
+        broker_settings,
+        stuck_after,
+        watch,
+        timeout,
+        output,
+        connect,
+    } = args;
     let builder = connect::builder(&connect)?;
     let resolver = connect.network.socks5.is_none().then(|| Arc::new(SystemResolver) as Arc<dyn Resolver>);
     // It is drawn only on a terminal.
@@ -73,8 +89,18 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
         None => "checking".to_owned(),
     });
     spinner.enable_steady_tick(Duration::from_millis(100));
-    let options = DoctorOptions { topic, group, needs_pop: pop, timeout, stuck_after, watch, resolver };
-    let checks = diagnose_with_producers(builder, options, producer_group.as_deref()).await;
+    let options = DoctorOptions {
+        topic,
+        group,
+        producer_group,
+        needs_pop: pop,
+        reads_broker_settings: broker_settings,
+        timeout,
+        stuck_after,
+        watch,
+        resolver,
+    };
+    let checks = diagnose(builder, options).await;
     spinner.finish_and_clear();
     let checks = checks.map_err(connect::invalid)?;
     let steps: Vec<_> = checks.iter().map(StepReport::from).collect();
