@@ -182,9 +182,9 @@ pub struct PeerError {
     reason: &'static str,
 }
 
-#[cfg(feature = "socks5")]
 impl PeerError {
     /// The reason without the text, which may contain a password.
+    #[cfg(feature = "socks5")]
     pub(crate) const fn reason(&self) -> &'static str {
         self.reason
     }
