@@ -28,7 +28,6 @@ mod gauge;
 mod ledger;
 mod limits;
 mod permit;
-mod slab;
 mod tree;
 #[cfg(feature = "metrics")]
 mod usage_gauges;

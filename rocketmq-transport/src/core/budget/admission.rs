@@ -155,8 +155,8 @@ impl Ledger {
             self.reserve(first, wakers);
             self.expire_first(peer, wakers);
         }
-        if !self.peers.at(peer).in_rotation && self.next_that_fits_at(peer).is_some() {
-            self.peers.at_mut(peer).in_rotation = true;
+        if !self.peers[peer as usize].in_rotation && self.next_that_fits_at(peer).is_some() {
+            self.peers[peer as usize].in_rotation = true;
             self.rotation.push_back(peer);
         }
     }
@@ -170,7 +170,7 @@ impl Ledger {
                 return;
             }
             self.rotation.pop_front();
-            self.peers.at_mut(peer).in_rotation = false;
+            self.peers[peer as usize].in_rotation = false;
             if let Some(next) = next {
                 self.reserve(next, wakers);
             }
@@ -185,7 +185,7 @@ impl Ledger {
         wakers.woken.extend(waiter.waker.take());
         let Waiter { leaf, cost, deadline, .. } = *waiter;
         self.each_gauge(Account::Leaf(leaf), |gauge| gauge.reserve(cost));
-        let node = self.peers.at_mut(leaf.peer);
+        let node = &mut self.peers[leaf.peer as usize];
         let queue = &mut node.leaves[leaf.class as usize].queue;
         self.waiters.relink(first, queue, &mut self.reserved);
         if node.order[0] == leaf.class {

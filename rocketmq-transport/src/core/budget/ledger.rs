@@ -5,13 +5,13 @@
 
 use std::collections::VecDeque;
 
+use slab::Slab;
 use tokio::time::Instant;
 
 use super::{
     account::{Account, Leaf},
     gauge::Gauge,
     limits::{Class, Cost, Level, Limits, Refusal, Used},
-    slab::Slab,
     waiter::Waiter,
 };
 use crate::core::{
@@ -70,44 +70,51 @@ impl Ledger {
     pub(super) fn add_peer(&mut self) -> u32 {
         let leaf = |limit| LeafNode { gauge: Gauge::new(limit), queue: List::new() };
         let Limits { peer, control, data, long_poll, .. } = self.limits;
-        self.peers.insert(PeerNode {
+        let index = self.peers.insert(PeerNode {
             has_handle: true,
             gauge: Gauge::new(peer),
             leaves: [leaf(control), leaf(data), leaf(long_poll)],
             order: [Class::Data, Class::LongPoll],
             in_rotation: false,
-        })
+        });
+        u32::try_from(index).expect("there are fewer than 2^32 peers at once")
     }
 
     /// Records that the peer's budget handle was dropped. The peer is removed once its usage reaches zero.
     pub(super) fn drop_handle(&mut self, peer: u32) {
-        self.peers.at_mut(peer).has_handle = false;
+        self.peers[peer as usize].has_handle = false;
         self.remove_unused(peer);
     }
 
     /// What is in use at the peer, and at each of its classes.
     pub(super) fn peer_used(&self, peer: u32) -> (Used, [Used; 3]) {
-        let node = self.peers.at(peer);
+        let node = &self.peers[peer as usize];
         (node.gauge.used(), node.leaves.each_ref().map(|leaf| leaf.gauge.used()))
     }
 
     /// Whether nothing is in use or reserved at the peer, and nobody waits.
     pub(super) fn is_idle(&self, peer: u32) -> bool {
         let idle = |leaf: &LeafNode| leaf.gauge.is_idle() && leaf.queue.first().is_none();
-        self.peers.at(peer).leaves.iter().all(idle)
+        self.peers[peer as usize].leaves.iter().all(idle)
     }
 
     #[inline]
     pub(super) fn remove_unused(&mut self, peer: u32) {
-        if !self.peers.at(peer).has_handle {
+        if !self.peers[peer as usize].has_handle {
             self.remove_if_idle(peer);
         }
     }
 
     #[cold]
     fn remove_if_idle(&mut self, peer: u32) {
-        if self.is_idle(peer) && self.peers.remove(peer).in_rotation {
+        if !self.is_idle(peer) {
+            return;
+        }
+        if self.peers.remove(peer as usize).in_rotation {
             self.rotation.retain(|listed| *listed != peer);
+        }
+        if self.peers.capacity() > MAX_IDLE_SLOTS.max(4 * self.peers.len()) {
+            self.peers.shrink_to_fit();
         }
     }
 
@@ -139,7 +146,7 @@ impl Ledger {
     #[inline]
     pub(super) fn each_gauge(&mut self, account: Account, change: impl Fn(&mut Gauge)) {
         let Account::Leaf(Leaf { peer, class }) = account else { return change(&mut self.client) };
-        let node = self.peers.at_mut(peer);
+        let node = &mut self.peers[peer as usize];
         change(&mut node.leaves[class as usize].gauge);
         if class != Class::Control {
             change(&mut node.gauge);
@@ -149,14 +156,14 @@ impl Ledger {
 
     #[inline]
     fn fits(&self, leaf: Leaf, cost: Cost) -> bool {
-        let node = self.peers.at(leaf.peer);
+        let node = &self.peers[leaf.peer as usize];
         let shared = || node.gauge.fits(cost) && self.client.fits(cost);
         node.leaves[leaf.class as usize].gauge.fits(cost) && (leaf.class == Class::Control || shared())
     }
 
     /// The first limit that lacks capacity for `cost` in addition to that limit's next waiter.
     pub(super) fn saturated(&self, leaf: Leaf, cost: Cost) -> Option<Refusal> {
-        let node = self.peers.at(leaf.peer);
+        let node = &self.peers[leaf.peer as usize];
         let LeafNode { gauge, queue } = &node.leaves[leaf.class as usize];
         // A waiter that fits this gauge is blocked by a different limit, so no capacity is kept for it here.
         let ahead = |gauge: &Gauge, waiter: Option<u32>| {
@@ -178,7 +185,7 @@ impl Ledger {
 
     /// The first limit that `cost` exceeds by itself.
     pub(super) fn too_large(&self, leaf: Leaf, cost: Cost) -> Option<Refusal> {
-        let node = self.peers.at(leaf.peer);
+        let node = &self.peers[leaf.peer as usize];
         let class = node.leaves[leaf.class as usize].gauge.too_large(Level::Class(leaf.class), cost);
         if class.is_some() || leaf.class == Class::Control {
             return class;
@@ -189,7 +196,7 @@ impl Ledger {
     /// The next waiter for `peer`: the head of the first class queue, in round-robin order, that fits its
     /// class limit.
     fn next_at(&self, peer: u32) -> Option<u32> {
-        let PeerNode { order, leaves, .. } = self.peers.at(peer);
+        let PeerNode { order, leaves, .. } = &self.peers[peer as usize];
         order.iter().find_map(|class| {
             let LeafNode { gauge, queue } = &leaves[*class as usize];
             queue.first().filter(|first| gauge.fits(self.waiter(*first).cost))
@@ -198,16 +205,16 @@ impl Ledger {
 
     /// The next waiter for `peer`, if it also fits the peer limit.
     pub(super) fn next_that_fits_at(&self, peer: u32) -> Option<u32> {
-        self.next_at(peer).filter(|next| self.peers.at(peer).gauge.fits(self.waiter(*next).cost))
+        self.next_at(peer).filter(|next| self.peers[peer as usize].gauge.fits(self.waiter(*next).cost))
     }
 
     pub(super) fn leaf(&self, leaf: Leaf) -> &LeafNode {
-        &self.peers.at(leaf.peer).leaves[leaf.class as usize]
+        &self.peers[leaf.peer as usize].leaves[leaf.class as usize]
     }
 
     /// The queue of `leaf`, and the waiters that it links.
     pub(super) fn queue_mut(&mut self, leaf: Leaf) -> (&mut List, &mut LinkedSlab<Waiter>) {
-        (&mut self.peers.at_mut(leaf.peer).leaves[leaf.class as usize].queue, &mut self.waiters)
+        (&mut self.peers[leaf.peer as usize].leaves[leaf.class as usize].queue, &mut self.waiters)
     }
 
     pub(super) fn waiter(&self, index: u32) -> &Waiter {
@@ -239,5 +246,5 @@ impl Ledger {
 
 /// The panic message for a stale index.
 const WAITS: &str = "a waiter's index is used only while it waits";
-/// The number of slots for waiters that are kept when nobody waits.
+/// The number of slots for waiters, and for peers, that are kept while they are unused.
 const MAX_IDLE_SLOTS: usize = 64;
