@@ -51,6 +51,7 @@ mod peer;
 mod pipe;
 mod responses;
 mod signer;
+mod socks5_proxy;
 mod table;
 mod timing;
 #[cfg(feature = "tls")]
@@ -67,6 +68,7 @@ pub use self::{
     peer::{Rest, ScriptedPeer},
     pipe::{AtLimit, PipeEnd},
     signer::{Readiness, ScriptedSigner},
+    socks5_proxy::serve_socks5,
     table::{Completion, Generation, PendingRequest, PendingTable},
     timing::{settle, steady_clock},
 };

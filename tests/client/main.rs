@@ -10,7 +10,5 @@ mod pop;
 mod producer;
 mod pull;
 mod schedules;
-#[path = "../../rocketmq-transport/tests/support/socks5_proxy.rs"]
-mod socks5_proxy;
 #[expect(dead_code, unused_imports, reason = "the simulation uses the rest")]
 mod support;

@@ -33,9 +33,6 @@ mod released;
 mod report;
 mod request;
 mod saved_files;
-// A copy of the transport's file, since a package has only its own folder. `tests/scripts/packages` compares
-// them.
-mod socks5_proxy;
 mod stranded;
 mod stub_broker;
 #[cfg(unix)]

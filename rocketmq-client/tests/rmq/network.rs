@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use rocketmq_transport::test_support::serve_socks5;
 use serde_json::Value;
 use tokio::{
     io::copy_bidirectional,
@@ -10,8 +11,7 @@ use tokio::{
 
 use crate::{
     fixtures::closed_port,
-    process::{RunningProcess, rmq},
-    socks5_proxy::serve,
+    process::{ProcessOutput, RunningProcess, command, rmq},
 };
 
 /// A running `rmq broker`, the address of its name server, and the one that the broker announces.
@@ -69,17 +69,19 @@ async fn a_proxy_resolves_the_name_server_and_reaches_the_broker() {
     let (known, broker) = (namesrv.clone(), announced.clone());
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
-            let wanted =
-                serve(&mut near, Some(("user", "secret")), 0).await.expect("a client with credentials");
+            let wanted = serve_socks5(&mut near, Some(("user", "secret")), 0)
+                .await
+                .expect("a client with credentials");
             let target = if wanted == "names.internal:9876" { known.clone() } else { wanted };
             assert!(target == known || target == broker, "{target}");
             let mut far = TcpStream::connect(target).await.expect("a server");
             tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
         }
     });
-    let proxied = format!("--namesrv names.internal:9876 --topic t --socks5 user:secret@{proxy}");
+    let proxied = format!("--namesrv names.internal:9876 --topic t --socks5 user@{proxy}");
     for line in [format!("produce {proxied} -vvv"), format!("offsets {proxied} -vvv")] {
-        let ended = rmq(&line).await;
+        let ended = command(line.split(' ')).env("RMQ_SOCKS5_PASSWORD", "secret\r").output().await;
+        let ended = ProcessOutput::from(ended.unwrap());
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
         assert!(!ended.err.contains("secret"), "{ended:?}");
     }
@@ -93,14 +95,10 @@ async fn an_invalid_map_or_proxy_is_named_without_the_password() {
             "--map a=b --map a=c",
             r#""a=c" in the address map replaces an address that another entry replaces, too"#,
         ),
-        (
-            "--socks5 user:secret@proxy",
-            "a SOCKS5 proxy is written as [user:password@]host:port: the port is missing",
-        ),
-        (
-            "--socks5 secret@proxy:1",
-            "a SOCKS5 proxy is written as [user:password@]host:port: the password is missing",
-        ),
+        ("--socks5 user:secret@127.0.0.1:1", "--socks5 takes no password"),
+        ("--socks5 secret@127.0.0.1:1", "needs the password in RMQ_SOCKS5_PASSWORD"),
+        ("--socks5 user:secret:proxy:1", "--socks5 is written as [USER@]HOST:PORT: "),
+        ("--socks5 proxy", "--socks5 is written as [USER@]HOST:PORT: the port is missing"),
     ] {
         for command in ["produce", "offsets", "route"] {
             let ended = rmq(&format!("{command} --namesrv ns:1 --topic t {arguments}")).await;

@@ -65,7 +65,7 @@ pub(crate) fn command(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Comm
 pub(crate) fn command_as_typed(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rmq"));
     command.args(args).kill_on_drop(true);
-    for variable in ["NAMESRV_ADDR", "RMQ_SECRET_KEY", "RUST_LOG"] {
+    for variable in ["NAMESRV_ADDR", "RMQ_SECRET_KEY", "RMQ_SOCKS5_PASSWORD", "RUST_LOG"] {
         command.env_remove(variable);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -34,7 +34,7 @@ pub fn size(text: &str) -> Option<u64> {
 
 /// `text` without the line breaks and byte order marks around it. Spaces are kept, since a password may
 /// contain them.
-pub(crate) fn trim_line(text: &str) -> &str {
+pub fn trim_line(text: &str) -> &str {
     text.trim_matches(['\r', '\n', BOM])
 }
 

@@ -7,14 +7,12 @@ use rocketmq_transport::{
     Certainty, Code, Completed, Connector, ErrorChain, Peer, Request, RequestDeadline, Socks5Connector,
     Socks5Error, Socks5ErrorKind, Socks5Proxy, Stage, TcpConnector, Transport, TransportConfig,
     TransportError,
-    test_support::{Dialing, Network, PipeEnd, ScriptedPeer, steady_clock},
+    test_support::{Dialing, Network, PipeEnd, ScriptedPeer, serve_socks5, steady_clock},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
 };
-
-use crate::socks5_proxy::serve;
 
 const BUDGET: Duration = Duration::from_secs(1);
 /// Longer than any exchange over real sockets takes on a busy machine.
@@ -84,7 +82,7 @@ async fn the_proxy_gets_the_name_or_the_address_of_the_peer_and_then_its_request
             let accepted = network.accept().await;
             assert_eq!(accepted.name().as_str(), PROXY);
             let mut stream = accepted.into_stream();
-            assert_eq!(serve(&mut stream, None, 0).await.unwrap(), peer);
+            assert_eq!(serve_socks5(&mut stream, None, 0).await.unwrap(), peer);
             let mut broker = ScriptedPeer::at(peer.parse().unwrap(), stream);
             let request = broker.expect_code(10).await;
             broker.respond(&request).await;
@@ -108,7 +106,7 @@ async fn each_refusal_of_a_proxy_is_an_error_of_its_own() {
         (8, Socks5ErrorKind::AddressTypeNotSupported, "does not support the peer's address type"),
         (9, Socks5ErrorKind::NotSocks5, "sent a response that is not valid SOCKS5"),
     ] {
-        let failed = failure(PROXY, async |stream| drop(serve(stream, None, reply).await)).await;
+        let failed = failure(PROXY, async |stream| drop(serve_socks5(stream, None, reply).await)).await;
         assert_eq!(failed, (kind, format!("the SOCKS5 proxy proxy:1080 {text}")));
     }
 }
@@ -122,7 +120,8 @@ async fn credentials_are_checked_by_the_proxy_and_are_in_no_error() {
         // The proxy accepts the credentials, and then refuses the connection.
         ("user:password@proxy:1080", Socks5ErrorKind::ConnectionRefused),
     ] {
-        let serve = async |stream: &mut PipeEnd| drop(serve(stream, Some(("user", "password")), 5).await);
+        let serve =
+            async |stream: &mut PipeEnd| drop(serve_socks5(stream, Some(("user", "password")), 5).await);
         let (failed, text) = failure(proxy, serve).await;
         assert_eq!(failed, kind);
         assert!(!text.contains("secret") && !text.contains("user:"), "{text}");
@@ -211,7 +210,7 @@ async fn a_tunnel_over_real_sockets_works_on_both_loopback_addresses() {
         let transport = transport(&format!("user:password@{proxy}"), Arc::new(TcpConnector::new()));
         let serving = async {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let wanted = serve(&mut stream, Some(("user", "password")), 0).await.unwrap();
+            let wanted = serve_socks5(&mut stream, Some(("user", "password")), 0).await.unwrap();
             let mut broker = ScriptedPeer::at(wanted.parse().unwrap(), stream);
             let request = broker.expect_code(10).await;
             broker.respond(&request).await;

@@ -101,7 +101,7 @@ async fn expired_requests_are_withdrawn_behind_a_socks5_proxy() {
         .through(Socks5Proxy::new(proxy), "*".parse().unwrap());
     let accept = async {
         let mut stream = listener.accept().await.unwrap().0;
-        crate::socks5_proxy::serve(&mut stream, None, 0).await.unwrap();
+        rocketmq_transport::test_support::serve_socks5(&mut stream, None, 0).await.unwrap();
         stream
     };
     let withdrawn = withdrawn(connector, broker(), accept).await;

@@ -36,9 +36,6 @@ mod silence;
 mod slow_handler;
 mod slow_reader;
 mod sockets;
-#[cfg(all(target_os = "linux", feature = "socks5"))]
-#[path = "../support/socks5_proxy.rs"]
-mod socks5_proxy;
 mod stalled_writes;
 mod stalls;
 mod support;

@@ -16,14 +16,11 @@ use rocketmq_client::{Client, MessageQueue, Producer, SendOptions};
 use rocketmq_transport::{
     Code, Command, Connecting, Connector, DialOptions, Peer, Response, ServerConfig, Socks5Connector,
     Socks5Proxy, Stream, TlsConfig, WriteReport, serve,
-    test_support::{Authority, TlsServer},
+    test_support::{Authority, TlsServer, serve_socks5},
 };
 use tokio::{runtime::Builder, time::sleep};
 
-use crate::{
-    socks5_proxy,
-    support::network::{ROUTE, SEND, Stored, lock, message, seed_once},
-};
+use crate::support::network::{ROUTE, SEND, Stored, lock, message, seed_once};
 
 /// A proxy, and all peers behind it.
 #[derive(Clone, Debug)]
@@ -41,7 +38,7 @@ impl Connector for ProxiedNetwork {
         let (near, mut far) = tokio::io::duplex(64 << 10);
         let network = self.clone();
         tokio::spawn(async move {
-            let peer = socks5_proxy::serve(&mut far, None, 0).await?;
+            let peer = serve_socks5(&mut far, None, 0).await?;
             let stream = match &network.tls {
                 Some(tls) => Stream::new(tls.accept(far).await?, WriteReport::Offered),
                 None => Stream::new(far, WriteReport::Exact),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use rocketmq_transport::{Peer, Socks5Connector, Socks5Proxy, TcpConnector, TlsConnector};
+use rocketmq_transport::{
+    Peer, Socks5Connector, Socks5Proxy, TcpConnector, TlsConnector, test_support::serve_socks5,
+};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -11,7 +13,6 @@ use tokio::{
 use rocketmq_transport::test_support::Authority;
 
 use super::{exchange, server::Server, trusting};
-use crate::socks5_proxy::serve;
 
 #[tokio::test]
 async fn the_certificate_is_checked_for_the_peer_and_not_for_the_proxy() {
@@ -23,7 +24,7 @@ async fn the_certificate_is_checked_for_the_peer_and_not_for_the_proxy() {
     let connector = TlsConnector::new(trusting(&authority), Arc::new(tunnel)).unwrap();
     let forward = async {
         let (mut near, _) = listener.accept().await.unwrap();
-        let wanted = serve(&mut near, None, 0).await.unwrap();
+        let wanted = serve_socks5(&mut near, None, 0).await.unwrap();
         assert_eq!(wanted, server.peer().as_str());
         let mut far = TcpStream::connect(("127.0.0.1", server.peer().port())).await.unwrap();
         drop(copy_bidirectional(&mut near, &mut far).await);

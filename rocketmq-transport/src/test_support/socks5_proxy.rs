@@ -7,9 +7,13 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Reads the requests of a client, and responds with `reply`; 0 is success. Returns the address that the
-/// client wants to be connected to. With `credentials`, the client has to know them.
-pub(crate) async fn serve<IO>(io: &mut IO, credentials: Option<(&str, &str)>, reply: u8) -> io::Result<String>
+/// Acts as a SOCKS5 proxy: reads the requests of a client, and responds with `reply`; 0 is success. Returns
+/// the address that the client wants to be connected to.
+///
+/// # Errors
+///
+/// Fails if the stream does, if a request is malformed, or if the client does not know the `credentials`.
+pub async fn serve_socks5<IO>(io: &mut IO, credentials: Option<(&str, &str)>, reply: u8) -> io::Result<String>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
