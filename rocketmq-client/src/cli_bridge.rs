@@ -1,6 +1,7 @@
 //! Internals that the library shares with `rmq`, which is compiled as a separate crate. Not part of the
 //! stable API.
 
+pub mod decoding;
 pub mod json;
 pub mod table;
 pub mod wrap;

@@ -54,8 +54,11 @@ pub struct ClientConfig {
     /// `json` or `binary`. See [`ClientBuilder::header_encoding`].
     #[serde(deserialize_with = "values::text")]
     pub header_encoding: Option<HeaderEncoding>,
-    /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See
-    /// [`ClientBuilder::signer`].
+    /// ACL: a table with `access_key`, either `secret_key_file` or `secret_key`, and optionally
+    /// `security_token`. See [`ClientBuilder::signer`].
+    ///
+    /// Prefer `secret_key_file`, because a parser's error can quote the line with `secret_key`. The file has
+    /// the key as one line, and at most 1 MiB. It is read once, while the settings are deserialized.
     #[serde(deserialize_with = "values::credentials")]
     pub credentials: Option<AclSigner>,
     /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate`

@@ -142,14 +142,25 @@ pub(super) fn credentials<'de, D: Deserializer<'de>>(input: D) -> Result<Option<
     #[serde(deny_unknown_fields)]
     struct Table {
         access_key: String,
-        secret_key: String,
+        secret_key: Option<String>,
+        secret_key_file: Option<PathBuf>,
         security_token: Option<String>,
     }
     // The original error may quote a secret.
-    let expected = "invalid credentials: expected a table with the strings `access_key`, `secret_key` and optionally `security_token`";
+    let expected = "invalid credentials: expected a table with the strings `access_key`, either `secret_key` or `secret_key_file`, and optionally `security_token`";
     let table = Option::<Table>::deserialize(input).map_err(|_| Error::custom(expected))?;
     let Some(table) = table else { return Ok(None) };
-    let mut signer = AclSigner::new(table.access_key, table.secret_key).map_err(Error::custom)?;
+    let secret_key = match (table.secret_key, table.secret_key_file) {
+        (Some(secret_key), None) => secret_key,
+        // The path is not shown, since people give the secret itself by mistake.
+        (None, Some(file)) => text::read_secret(&file)
+            .map_err(|error| Error::custom(format_args!("`secret_key_file` cannot be read: {error}")))?,
+        (Some(_), Some(_)) => {
+            return Err(Error::custom("`secret_key` and `secret_key_file` are mutually exclusive"));
+        }
+        (None, None) => return Err(Error::custom(expected)),
+    };
+    let mut signer = AclSigner::new(table.access_key, secret_key).map_err(Error::custom)?;
     if let Some(token) = table.security_token {
         signer = signer.security_token(token).map_err(Error::custom)?;
     }

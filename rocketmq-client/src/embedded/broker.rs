@@ -70,6 +70,9 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// [`max_retained_bytes`]. [`stored`](Self::stored) returns the messages without a request, and
 /// [`wait_for_consumed`](Self::wait_for_consumed) waits until a group has processed them.
 ///
+/// One connection can register up to 256 client ids. A `Client` has one, and each of its `GroupConsumer`s has
+/// another.
+///
 /// Each server can be given [faults](Self::set_faults), and can be [stopped](Self::stop) or
 /// [frozen](Self::freeze).
 ///

@@ -9,13 +9,18 @@ use std::{
 };
 
 use flate2::read::MultiGzDecoder;
-use rocketmq_transport::{Excerpt, text};
+use rocketmq_transport::Excerpt;
+
+use crate::cli_bridge::decoding::{self, MAX_UNENDED_BYTES};
 
 /// Reads lines that end with LF, CRLF or CR, and keeps at most [`MAX_LINE_BYTES`] of each.
 pub(super) struct LogLines {
     reader: Box<dyn BufRead>,
     line: Vec<u8>,
     after_cr: bool,
+    /// Whether the input may have no end. A regular file has one, and is read past a line of any length: a
+    /// rotation that truncates a log can leave gigabytes of zeros in it.
+    is_stream: bool,
 }
 
 impl LogLines {
@@ -25,8 +30,9 @@ impl LogLines {
             None if input == Path::new(STDIN) => Box::new(io::stdin()),
             None => Box::new(File::open(input)?),
         };
-        let reader = decoded(decompressed(reader)?)?;
-        Ok(Self { reader, line: Vec::new(), after_cr: false })
+        let reader = decoding::reader(BufReader::with_capacity(64 << 10, decompressed(reader)?))?;
+        let is_stream = input == Path::new(STDIN) || !input.is_file();
+        Ok(Self { reader, line: Vec::new(), after_cr: false, is_stream })
     }
 
     /// Moves to the next line. Returns whether there is one.
@@ -35,6 +41,7 @@ impl LogLines {
         if mem::take(&mut self.after_cr) && self.reader.fill_buf()?.starts_with(b"\n") {
             self.reader.consume(1);
         }
+        let mut read = 0;
         loop {
             let bytes = self.reader.fill_buf()?;
             if bytes.is_empty() {
@@ -48,6 +55,10 @@ impl LogLines {
             self.reader.consume(length + usize::from(end.is_some()));
             if end.is_some() {
                 return Ok(true);
+            }
+            read += length as u64;
+            if self.is_stream && read > MAX_UNENDED_BYTES {
+                return Err(decoding::unended());
             }
         }
     }
@@ -97,17 +108,6 @@ fn decompressed(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
     Err(io::Error::other(format!(
         "it is compressed with {format}: decompress it and pipe it to standard input"
     )))
-}
-
-fn decoded(reader: Box<dyn Read>) -> io::Result<Box<dyn BufRead>> {
-    let (start, reader) = peek(reader)?;
-    // A part of a log in UTF-16 lacks the byte order mark.
-    let mark: &'static [u8] = match start[..] {
-        [1..=127, 0, 1..=127, 0] => b"\xff\xfe",
-        [0, 1..=127, 0, 1..=127] => b"\xfe\xff",
-        _ => b"",
-    };
-    text::reader(BufReader::with_capacity(64 << 10, mark.chain(reader)))
 }
 
 /// The first four bytes, and a reader that still has them.

@@ -69,7 +69,12 @@ async fn yaml_resolves_as_in_the_common_loaders() {
             format!("---\na: &a {shop}\nprod:\n  <<: *a\n  tls: False\n  max_reads_per_broker: 0x10\n...\n"),
             "orders",
         ),
-        (format!("motd: \"a\u{2028}b\" # pasted\u{2028}\n~: !env X\nprod: {bank}"), "fees"),
+        (
+            format!(
+                "motd: \"a\u{2028}b\" # pasted\u{2028}\n~: !env X\nmax: .inf\nicon: !!binary /w==\nprod: {bank}"
+            ),
+            "fees",
+        ),
     ] {
         let listed = list("a.yaml", &content, "--config-section prod").await;
         let topics =
@@ -128,6 +133,7 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
             "`credentials`: invalid credentials",
         ),
         ("a.yaml", "namesrv_url: 31337.5", "", "`namesrv_url`: expected a URL"),
+        ("a.yaml", "namesrv: a:1\nnamespace: 1e31337", "", "`namespace`: expected a namespace"),
         ("a.yaml", "namesrv: a:1\nnamespace: 0x31337", "", "`namespace`: expected a namespace"),
         (
             "a.yaml",
@@ -145,7 +151,7 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
         ("a.yaml", "a: {namesrv: 'a:1'}", "--config-section a.namesrv", "it has no section `a.namesrv`"),
         ("a.yaml", "", "", "no section has `namesrv`"),
         ("a.ini", "namesrv=a:1", "", "has to end with .toml"),
-        ("a.toml", &long, "", "longer than 1 MiB"),
+        ("a.toml", &long, "", "larger than 1 MiB"),
     ] {
         let ended = list(name, content, more).await;
         assert!(ended.code == Some(2) && ended.err.starts_with(&format!("error: {name}: ")), "{ended:?}");
@@ -177,6 +183,10 @@ async fn options_and_the_environment_fill_in_single_credentials() {
         ("access_key: me, secret_key: wrong", "--access-key me RMQ_SECRET_KEY=hush"),
         ("access_key: me, secret_key: x, security_token: '${T_T}'", "--access-key me RMQ_SECRET_KEY=hush"),
         ("secret_key: hush", "--access-key me"),
+        ("access_key: me, secret_key_file: sk", "RMQ_SECRET_KEY=wrong"),
+        ("access_key: me, secret_key_file: '${T_FOLDER}/sk'", "T_FOLDER=."),
+        ("access_key: me, secret_key_file: missing", "--secret-key-file sk"),
+        ("access_key: me, secret_key_file: missing", "RMQ_SECRET_KEY=hush"),
         ("access_key: you, secret_key: yours, security_token: t", "--access-key me RMQ_SECRET_KEY=hush"),
         ("access_key: '${T_AK}', secret_key: '${T_SK}'", "T_AK=me T_SK=hush RMQ_SECRET_KEY=wrong"),
         ("access_key: '${T_AK}', secret_key: '${T_SK}'", "--access-key me --secret-key-file sk"),
@@ -238,6 +248,13 @@ async fn what_nothing_fills_in_is_named() {
         ("credentials: {access_key: me, secret_key: '${T_SK}'}", "", "T_SK is not set; --secret-key-file or"),
         ("credentials: {access_key: me, secret_key: '${T_SK:${T_B:31337}}'}", "", "cannot be nested"),
         ("credentials: {secret_key: '31337'}", "", "pass --access-key"),
+        ("credentials: {access_key: me, secret_key_file: x31337}", "", "`secret_key_file` cannot be read"),
+        ("credentials: {access_key: me, secret_key: x31337, secret_key_file: sk}", "", "mutually exclusive"),
+        (
+            "credentials: {access_key: you, secret_key_file: sk}",
+            "--access-key me",
+            "no `secret_key` for this",
+        ),
         (
             "credentials: {access_key: you, secret_key: '31337'}",
             "--access-key me",
@@ -276,7 +293,7 @@ async fn deep_nesting_and_large_aliases_are_refused_at_the_limit() {
         format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a,".repeat(200)),
         format!("a: &a [{}]\nb: [{}]", "x,".repeat(1_000), "*a,".repeat(300)),
         "a: &a [*a]".to_owned(),
-        format!("a: &a {0}{1}\nb: {0}*a{1}", "[".repeat(100), "]".repeat(100)),
+        format!("a: &a {0}{1}\nb: {0}*a{1}", "[".repeat(40), "]".repeat(40)),
         "[".repeat(100_000),
         "- ".repeat(100_000),
     ] {

@@ -59,7 +59,6 @@ async fn a_line_reads_the_same_in_every_wrapping() {
     let binary = [
         [gzip("other\n"), gzip(&dated)].concat(),
         [b"\xff\x00 ", dated.as_bytes()].concat(),
-        dated.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         utf16(u16::to_le_bytes),
         utf16(u16::to_be_bytes),
     ];

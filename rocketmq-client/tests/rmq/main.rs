@@ -17,6 +17,8 @@ mod follow;
 mod group;
 mod group_lag;
 mod in_flight;
+#[cfg(target_os = "linux")]
+mod input_limits;
 mod interrupt;
 mod log;
 mod message;

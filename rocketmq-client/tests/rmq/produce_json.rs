@@ -11,7 +11,7 @@ async fn consumed_messages_are_copied_with_new_ids() {
     let broker = EmbeddedBroker::builder().topic("t", 1).topic("copy", 1).start().await.unwrap();
     let produce = format!("produce -n {} --file - --input json", broker.namesrv());
     let input = br#"{"body":"a\nb","tag":"fruit","keys":["k1","k2"],"flag":7,"properties":{"colour":"red"}}
-        {"body_base64":"/wA=","properties":{"__SHARDINGKEY":"s","DELAY":"18"}}"#;
+        {"body_base64":"/wA=","properties":{"__SHARDINGKEY":"s","DELAY":"18"},"msg_id":"1"}"#;
     assert_eq!(rmq_with_input(&format!("{produce} -t t"), input).await.code, Some(0));
     let options = "-t t -g g --from earliest --count 2 --output json --report-acks";
     let consumed = rmq(&format!("consume -n {} {options}", broker.namesrv())).await.out;
@@ -37,6 +37,10 @@ async fn an_invalid_line_ends_the_run_with_its_number() {
         (r#"{"body":"a","body_base64":"YQ=="}"#, "either `body` or `body_base64`"),
         (r#"{"body_base64":"?"}"#, "not in base64"),
         (r#"{"body":"a","properties":{"colour":"\u0001"}}"#, "colour"),
+        (r#"{"body":"a","delay_ms":5000}"#, r#"the member "delay_ms" is unknown"#),
+        (r#"{"body":"a","topic":"other"}"#, r#"the member "topic" is unknown"#),
+        (r#"{"body":"a","properties":{"DELAY":"3"}}"#, "DELAY is reserved"),
+        (r#"{"body":"a","properties":{"TIMER_DELAY_MS":"5000"}}"#, "TIMER_DELAY_MS is reserved"),
     ] {
         let input = [r#"{"body":"a"}"#, "", line, r#"{"body":"b"}"#].join("\n");
         let ended = rmq_with_input("produce --embedded --file - --input json", input.as_bytes()).await;
@@ -46,11 +50,11 @@ async fn an_invalid_line_ends_the_run_with_its_number() {
 }
 
 #[tokio::test]
-async fn members_written_by_hand_work_and_each_unknown_one_gets_one_warning() {
+async fn members_written_by_hand_work_and_each_unknown_one_of_a_backup_gets_one_warning() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let input = br#"{"body":"late","delay":"90s"}
-        {"body":"x","sharding_key":"k","Tag":"t","colour":1}
-        {"body":"y","Key":"a","colour":2}"#;
+        {"body":"x","sharding_key":"k","Tag":"t","colour":1,"msg_id":"1"}
+        {"body":"y","Key":"a","colour":2,"msg_id":"2"}"#;
     let ended =
         rmq_with_input(&format!("produce -n {} -t t --file - --input json", broker.namesrv()), input).await;
     assert_eq!(

@@ -156,9 +156,10 @@ async fn quoted_arguments_are_escaped_and_a_key_with_a_blank_is_invalid() {
 
 #[tokio::test]
 async fn an_invalid_secret_key_is_refused_without_being_shown() {
-    for (name, secret, reason) in
-        [("empty", &b"\n"[..], "the secret key is empty"), ("binary", b"hush\xff", "is not valid UTF-8")]
-    {
+    for (name, secret, reason) in [
+        ("empty", &b"\n"[..], "the secret key is empty"),
+        ("binary", b"hush\xff", "is neither UTF-8 nor UTF-16"),
+    ] {
         let folder = tempdir().expect("a temporary folder");
         let path = file_in(&folder, name);
         fs::write(&path, secret).unwrap();

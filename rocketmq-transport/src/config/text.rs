@@ -1,7 +1,11 @@
 //! Cleans up text from files and environment variables: encodings, byte order marks and quotes. Shared with
 //! `rocketmq-client`, and not part of the stable API.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
 
 /// `text` without the white space and byte order marks around it.
 pub fn trim(text: &str) -> &str {
@@ -54,66 +58,42 @@ pub fn without_http(address: &str) -> &str {
     }
 }
 
-/// Decodes a file's contents as [`reader`] does.
+/// Reads and [decodes](decode) a file of at most `max_mib` MiB.
+pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take((max_mib << 20) + 1).read_to_end(&mut bytes)? as u64 > max_mib << 20 {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {max_mib} MiB")));
+    }
+    decode(&bytes)
+}
+
+/// Same as [`read`], for a file that must be valid text throughout.
+pub fn read_string(path: &Path, max_mib: u64) -> io::Result<String> {
+    String::from_utf8(read(path, max_mib)?).map_err(|_| invalid("it is neither UTF-8 nor UTF-16"))
+}
+
+/// Reads a secret without the white space around it: `echo key > file` in `cmd` writes a blank after it.
+pub fn read_secret(path: &Path) -> io::Result<String> {
+    let text = read_string(path, MAX_SECRET_MIB)?;
+    let secret = trim(&text);
+    if secret.contains(['\r', '\n', '\0']) {
+        return Err(invalid("it must hold only the secret key, as one line of text"));
+    }
+    Ok(secret.to_owned())
+}
+
+/// Removes a byte order mark, and converts UTF-16 to UTF-8. Bytes without a mark are unchanged.
 pub fn decode(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut text = Vec::with_capacity(bytes.len());
-    reader(bytes)?.read_to_end(&mut text)?;
-    Ok(text)
-}
-
-/// Removes the byte order mark of `input`, and converts UTF-16 to UTF-8. Input without a mark is unchanged.
-///
-/// Blocks until the first bytes arrive. UTF-32 input fails immediately; invalid UTF-16 fails when it is read.
-pub fn reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
-    const MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
-    // Read no more than necessary, so that a short line from a pipe is not held back until the next line
-    // arrives.
-    let mut head = Vec::new();
-    while MARKS.iter().any(|mark| mark.len() > head.len() && mark.starts_with(&head)) {
-        let Some(byte) = next_byte(&mut input)? else { break };
-        head.push(byte);
-    }
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match &head[..] {
-        // A terminal reports its end only once.
-        [] => return Ok(Box::new(io::empty())),
-        [0xef, 0xbb, 0xbf] => return Ok(Box::new(input)),
-        [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => return Err(invalid("it is in UTF-32; save it as UTF-8")),
-        [0xff, 0xfe, rest @ ..] => (rest.to_vec(), u16::from_le_bytes),
-        [0xfe, 0xff] => (Vec::new(), u16::from_be_bytes),
-        _ => return Ok(Box::new(Cursor::new(head).chain(input))),
+    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(rest.to_vec()),
     };
-    Ok(Box::new(BufReader::new(Utf16 { input: Cursor::new(rest).chain(input), unit })))
-}
-
-/// Converts at most one line per read. The buffer of a read must have room for a character.
-struct Utf16<R> {
-    input: R,
-    unit: fn([u8; 2]) -> u16,
-}
-
-impl<R: BufRead> Read for Utf16<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut length = 0;
-        while buffer.len() - length >= 4 && !buffer[..length].ends_with(b"\n") {
-            let Some(first) = self.next_unit()? else { break };
-            let second = if (0xd800..0xdc00).contains(&first) { self.next_unit()? } else { None };
-            let character = char::decode_utf16([first].into_iter().chain(second)).next().and_then(Result::ok);
-            length += character.ok_or_else(|| invalid(NOT_UTF_16))?.encode_utf8(&mut buffer[length..]).len();
-        }
-        Ok(length)
+    let (units, odd) = rest.as_chunks();
+    match String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))) {
+        Ok(text) if odd.is_empty() => Ok(text.into_bytes()),
+        _ => Err(invalid("it has the byte order mark of UTF-16, but is not valid UTF-16")),
     }
-}
-
-impl<R: BufRead> Utf16<R> {
-    fn next_unit(&mut self) -> io::Result<Option<u16>> {
-        let Some(first) = next_byte(&mut self.input)? else { return Ok(None) };
-        let second = next_byte(&mut self.input)?.ok_or_else(|| invalid(NOT_UTF_16))?;
-        Ok(Some((self.unit)([first, second])))
-    }
-}
-
-fn next_byte(input: impl BufRead) -> io::Result<Option<u8>> {
-    input.bytes().next().transpose()
 }
 
 fn invalid(reason: &str) -> io::Error {
@@ -121,4 +101,4 @@ fn invalid(reason: &str) -> io::Error {
 }
 
 const BOM: char = '\u{feff}';
-const NOT_UTF_16: &str = "it has the byte order mark of UTF-16, but is not valid UTF-16";
+const MAX_SECRET_MIB: u64 = 1;

@@ -221,6 +221,25 @@ fn secrets_are_neither_in_debug_nor_in_errors() {
 }
 
 #[tokio::test]
+async fn the_secret_key_can_be_in_a_file_of_its_own() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("7654321");
+    let with = |credentials| json!({"credentials": credentials});
+    let credentials = json!({"access_key": "a", "secret_key_file": file});
+    let error = rejects::<ClientConfig>(with(credentials.clone()), "`secret_key_file` cannot be read");
+    assert!(!error.contains("7654321"), "{error}");
+    std::fs::write(&file, "\u{feff}hush \r\n").unwrap();
+    let both = json!({"access_key": "a", "secret_key": "hush", "secret_key_file": file});
+    rejects::<ClientConfig>(with(both), "mutually exclusive");
+    rejects::<ClientConfig>(with(json!({"access_key": "a"})), "`secret_key` or `secret_key_file`");
+
+    let broker = EmbeddedBroker::builder().credentials("a", "hush").start().await.unwrap();
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).config(&read(with(credentials)));
+    let producer = client.build().unwrap().producer("shop").timeout(Duration::from_secs(60)).build().unwrap();
+    producer.send(Message::new("orders", "apples")).await.unwrap();
+}
+
+#[tokio::test]
 async fn build_checks_the_values_of_a_file() {
     let config = read(json!({"namesrv": "ns:1", "tls": {"root_certificates": "missing.pem"}}));
     let error = Client::builder().config(&config).build().unwrap_err();

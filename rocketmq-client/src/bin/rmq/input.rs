@@ -1,6 +1,7 @@
 //! User input: values with units, times, and the lines of files.
 
 pub(crate) mod bodies;
+pub(crate) mod bounded;
 pub(crate) mod json;
 pub(crate) mod lines;
 mod pacer;

@@ -13,9 +13,9 @@ use super::error::TlsConfigError;
 ///
 /// Requires the `tls` or `tls-no-provider` feature.
 ///
-/// All files must be in PEM format. They are read when the connector is created, and again for each
-/// connection, so that renewed certificates need no restart. If a changed file cannot be used, or reading it
-/// takes longer than a second, a warning is logged and the previous certificates remain in use.
+/// All files must be in PEM format, and at most 16 MiB each. They are read when the connector is created, and
+/// again for each connection, so that renewed certificates need no restart. If a changed file cannot be used,
+/// or reading it takes longer than a second, a warning is logged and the previous certificates remain in use.
 ///
 /// # Crypto provider
 ///

@@ -1,7 +1,6 @@
 //! Loads certificates and keys from files, and reloads them when the files change.
 
 use std::{
-    fs,
     hash::{DefaultHasher, Hash, Hasher as _},
     io,
     path::Path,
@@ -216,7 +215,7 @@ fn unreadable(setting: &str, file: &Path, error: &io::Error) -> TlsConfigError {
 /// Reads a PEM file. The parser would skip a section that is indented or follows a byte order mark, also in
 /// the middle of a bundle.
 fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
-    let pem = text::decode(&fs::read(file)?)?;
+    let pem = text::read(file, MAX_MIB)?;
     // Files without a last line break may have been concatenated.
     let pem =
         String::from_utf8_lossy(&pem).replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
@@ -300,5 +299,7 @@ fn hash(value: &impl Hash) -> u64 {
 
 /// The only setting whose file is not expected to contain a private key.
 const ROOTS: &str = "root_certificates";
+/// The limit of a file. A system's whole bundle of root certificates has about 0.2 MiB.
+const MAX_MIB: u64 = 16;
 /// How long a dial waits for the files.
 const MAX_READ: Duration = Duration::from_secs(1);

@@ -23,6 +23,7 @@ fn each_file_that_cannot_be_used_is_named_with_its_fault() {
     let torn = file("torn", "-----BEGIN CERTIFICATE-----\nAAAA\n");
     let locked =
         file("locked", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n");
+    let huge = file("huge", &" ".repeat((16 << 20) + 1));
     let missing = authority.file("missing");
     let folder = missing.parent().expect("a folder").to_owned();
     let roots = |file| error(TlsConfig::new().root_certificates(file));
@@ -34,6 +35,7 @@ fn each_file_that_cannot_be_used_is_named_with_its_fault() {
         (roots(&text), "text has no certificate"),
         (roots(&torn), "a certificate in "),
         (roots(&own.key), "has no certificate"),
+        (roots(&huge), "huge cannot be read: it is larger than 16 MiB"),
         (roots(&folder), "cannot be read: Is a directory"),
         (certificate(&missing), "<client_certificate> cannot be read: No such file"),
         (certificate(&empty), "empty has no certificate"),

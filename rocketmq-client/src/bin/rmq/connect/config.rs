@@ -10,7 +10,6 @@ mod section;
 mod settings;
 mod variables;
 mod yaml;
-mod yaml_limits;
 
 use std::{
     env,
@@ -22,7 +21,10 @@ use rocketmq_client::ClientConfig;
 use rocketmq_transport::Excerpt;
 use serde_json::Value;
 
-use self::section::{CREDENTIALS, Section};
+use self::{
+    section::{CREDENTIALS, Section},
+    variables::Variables,
+};
 use super::access::AccessKeys;
 use crate::{error::CommandError, output::stderr};
 
@@ -61,8 +63,9 @@ pub(super) fn read(
     for key in replaced.iter().chain(&["instance_name", "trace_topic"]) {
         section.table.remove(*key);
     }
+    let mut variables = Variables::default();
     for (key, value) in &mut section.table {
-        fill_in(key, value, keys).map_err(|reason| {
+        fill_in(key, value, keys, &mut variables).map_err(|reason| {
             let key = format!("{}{}", section.prefix, settings::safe_key(key));
             invalid(format!("`{}`: {reason}", Excerpt::name(key)))
         })?;
@@ -96,11 +99,16 @@ fn find_section(path: &Path, name: Option<&str>) -> Result<Section, String> {
 }
 
 /// Completes the value of `key` from options and the environment.
-fn fill_in(key: &str, value: &mut Value, keys: &AccessKeys<'_>) -> Result<(), String> {
+fn fill_in(
+    key: &str,
+    value: &mut Value,
+    keys: &AccessKeys<'_>,
+    variables: &mut Variables,
+) -> Result<(), String> {
     match (key, value) {
-        (CREDENTIALS, Value::Object(table)) => credentials::complete(table, keys),
+        (CREDENTIALS, Value::Object(table)) => credentials::complete(table, keys, variables),
         ("namesrv", value) if env::var_os("NAMESRV_ADDR").is_some() => {
-            let reason = match variables::expand(value) {
+            let reason = match variables.expand(value) {
                 Err(reason) => reason,
                 Ok(()) if value == "" => "it is empty".to_owned(),
                 Ok(()) => return Ok(()),
@@ -110,7 +118,7 @@ fn fill_in(key: &str, value: &mut Value, keys: &AccessKeys<'_>) -> Result<(), St
             *value = Value::Null;
             Ok(())
         }
-        (_, value) => variables::expand(value),
+        (_, value) => variables.expand(value),
     }
 }
 

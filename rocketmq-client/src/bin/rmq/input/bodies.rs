@@ -33,8 +33,10 @@ pub(crate) struct ContentArgs {
     /// Sends each line of a file as one message; `-` is standard input
     ///
     /// Line endings (LF or CRLF), empty lines and a byte order mark are stripped, and UTF-16 with a byte
-    /// order mark is converted to UTF-8; --raw turns this off. Other input need not be valid UTF-8. A line
-    /// longer than 4 MiB counts as a failed message.
+    /// order mark is converted to UTF-8; --raw turns this off. Other input need not be valid UTF-8.
+    ///
+    /// A body longer than 4 MiB counts as a failed message, and so does a line of JSON longer than 25 MiB. A
+    /// line longer than 64 MiB stops the run.
     #[arg(long, value_name = "PATH")]
     pub(crate) file: Option<PathBuf>,
 }

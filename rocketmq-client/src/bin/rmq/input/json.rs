@@ -3,16 +3,20 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
+    fmt,
     sync::Arc,
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rocketmq_client::{Delay, Message, MessageError, MessageQueue};
 use rocketmq_transport::Excerpt;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer as _,
+    de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor},
+};
 use serde_json::{Map, Value};
 
-use super::values;
+use super::{bounded::BoundedValues, values};
 use crate::output::stderr;
 
 /// Warns once about each ignored field, up to [`MAX_WARNINGS`] fields.
@@ -35,11 +39,20 @@ impl IgnoredMembers {
 struct Members(Map<String, Value>);
 
 impl Members {
-    /// Reads the member with one of `names`, in any case and with or without `_` and `-`. Null counts as
-    /// missing.
+    fn parse(line: &[u8]) -> Result<Self, String> {
+        let mut values = BoundedValues::new(MAX_VALUES);
+        let mut input = serde_json::Deserializer::from_slice(line);
+        let members = input.deserialize_map(MembersVisitor(&mut values));
+        members.and_then(|members| input.end().map(|()| members)).map_err(|error| {
+            let error = error.to_string().replace(" at line 1 column ", " at column ");
+            values.exceeded().unwrap_or_else(|| format!("it is not a single JSON object: {error}"))
+        })
+    }
+
+    /// Reads the member with one of `names`, which must be in [`READ`]. Null counts as missing.
     fn take<T: DeserializeOwned>(&mut self, names: &[&str]) -> Result<Option<T>, String> {
-        let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
-        let is_named = |key: &&String| names.iter().any(|name| plain(name) == plain(key));
+        debug_assert!(names.iter().all(|name| READ.contains(name)));
+        let is_named = |key: &&String| is_one_of(key, names);
         let keys = Vec::from_iter(self.0.keys().filter(is_named).cloned());
         let mut values = keys.iter().filter_map(|key| self.0.remove(key)).filter(|value| !value.is_null());
         match (values.next(), values.next()) {
@@ -90,6 +103,41 @@ impl Members {
     }
 }
 
+/// Loads the members that are read. Of the others it keeps only enough names for the warnings.
+struct MembersVisitor<'a>(&'a mut BoundedValues);
+
+impl<'de> Visitor<'de> for MembersVisitor<'_> {
+    type Value = Members;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Members, A::Error> {
+        let (mut members, mut others) = (Map::new(), Map::new());
+        while let Some(name) = entries.next_key::<String>()? {
+            if is_one_of(&name, &READ) {
+                members.insert(name, entries.next_value_seed(&mut *self.0)?);
+            } else {
+                entries.next_value::<IgnoredAny>()?;
+                if others.len() < OF_THE_ORIGINAL.len() + MAX_WARNINGS {
+                    others.insert(name, Value::Null);
+                }
+            }
+        }
+        members.append(&mut others);
+        Ok(Members(members))
+    }
+}
+
+/// Whether `key` is one of `names`, in any case and with or without `_` and `-`.
+fn is_one_of(key: &str, names: &[&str]) -> bool {
+    fn plain(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| !matches!(byte, b'_' | b'-')).map(|byte| byte.to_ascii_lowercase())
+    }
+    names.iter().any(|name| plain(name).eq(plain(key)))
+}
+
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "it is neither a string nor a list of strings")]
 enum Keys {
@@ -111,10 +159,7 @@ pub(super) fn message(
     keeps_queue: bool,
     ignored: &mut IgnoredMembers,
 ) -> Result<Option<InputMessage>, Box<dyn Error>> {
-    let mut members = Members(serde_json::from_slice(line).map_err(|error| {
-        let error = error.to_string().replace(" at line 1 column ", " at column ");
-        format!("it is not a single JSON object: {error}")
-    })?);
+    let mut members = Members::parse(line)?;
     let Some(body) = members.body()? else { return Ok(None) };
     let properties: BTreeMap<String, String> = members.take(&["properties"])?.unwrap_or_default();
     if properties.len() > MAX_PROPERTIES {
@@ -141,19 +186,26 @@ pub(super) fn message(
     if let Some(delay) = members.delay()? {
         message = message.with_delay(delay);
     }
-    let is_copy = members.0.contains_key("msg_id");
-    if !is_copy {
-        set_remaining(&mut message, properties, ignored)?;
-    }
     let queue = if keeps_queue { Some(members.queue(topic)?) } else { None };
-    for name in members.0.keys().filter(|name| !(is_copy && OF_THE_ORIGINAL.contains(&name.as_str()))) {
-        ignored.add("member", name);
+    if members.0.contains_key("msg_id") {
+        for name in members.0.keys().filter(|name| !OF_THE_ORIGINAL.contains(&name.as_str())) {
+            ignored.add("member", name);
+        }
+    } else if let Some(name) = members.0.keys().next() {
+        // It may say where or when the message is to be delivered.
+        return Err(format!(
+            "the member {:?} is unknown or not used here; see --input in the help",
+            Excerpt::name(name)
+        )
+        .into());
+    } else {
+        set_remaining(&mut message, properties, ignored)?;
     }
     Ok(Some(InputMessage { message, queue }))
 }
 
-/// Sets the properties that copying a message would drop, or warns about them: in hand-written input, every
-/// property is intentional.
+/// Sets the properties that copying a message would drop, or fails: in hand-written input, every property is
+/// intentional. A blank one stands for none.
 fn set_remaining(
     message: &mut Message,
     properties: BTreeMap<String, String>,
@@ -164,7 +216,6 @@ fn set_remaining(
             continue;
         }
         match message.set_property(&name, value) {
-            Err(MessageError::PropertyReserved { .. }) => ignored.add("reserved property", &name),
             Err(MessageError::PropertyValueBlank { .. }) => ignored.add("blank property", &name),
             set => set?,
         }
@@ -172,6 +223,26 @@ fn set_remaining(
     Ok(())
 }
 
+/// The members that can have a meaning.
+const READ: [&str; 17] = [
+    "acked",
+    "body",
+    "body_base64",
+    "broker",
+    "delay",
+    "delay_level",
+    "flag",
+    "key",
+    "keys",
+    "msg_id",
+    "priority",
+    "properties",
+    "queue_id",
+    "queue_topic",
+    "sharding_key",
+    "tag",
+    "tags",
+];
 /// The members with which `rmq consume` and `rmq message` say where and when a message was stored.
 const OF_THE_ORIGINAL: [&str; 11] = [
     "attempt",
@@ -190,3 +261,5 @@ const MAX_WARNINGS: usize = 20;
 /// More cannot fit the 32 KiB that brokers allow, since each takes at least four bytes. This is checked first
 /// because setting a property searches all earlier ones.
 const MAX_PROPERTIES: usize = 8192;
+/// The limit of the values in the members that are read. It leaves room for all keys that fit into 32 KiB.
+const MAX_VALUES: usize = 32_768;

@@ -3,15 +3,16 @@
 use std::{
     error::Error,
     fs::File,
-    io::{self, BufRead, BufReader},
+    io::{self, BufRead, BufReader, Read as _},
     path::Path,
     sync::Arc,
     thread,
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use bytes::{Bytes, BytesMut};
-use rocketmq_transport::{Excerpt, text};
+use bytes::Bytes;
+use rocketmq_client::cli_bridge::decoding::{self, MAX_UNENDED_BYTES};
+use rocketmq_transport::Excerpt;
 use tokio::sync::mpsc;
 
 use super::json::{self, IgnoredMembers, InputMessage};
@@ -82,7 +83,7 @@ fn try_send_lines(
     format: &LineFormat,
     lines: &mpsc::Sender<io::Result<InputLine>>,
 ) -> io::Result<()> {
-    let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { text::reader(reader)? };
+    let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { decoding::reader(reader)? };
     let mut ignored = IgnoredMembers::default();
     for number in 1_u64.. {
         let failed =
@@ -147,9 +148,11 @@ impl LineFormat {
                 body.map_err(|error| format!("it is not in base64: {error}"))?.into()
             }
             Self::Json { topic, keeps_queue } => {
-                return Ok(json::message(text, topic, *keeps_queue, ignored)?
-                    .map(Box::new)
-                    .map(InputLine::Message));
+                let input = json::message(text, topic, *keeps_queue, ignored)?;
+                return Ok(input.map(|input| match input.message.body().len() as u64 {
+                    bytes if bytes > LONGEST => InputLine::TooLong { bytes },
+                    _ => InputLine::Message(Box::new(input)),
+                }));
             }
         };
         let bytes = body.len() as u64;
@@ -157,33 +160,25 @@ impl LineFormat {
     }
 }
 
-/// Reads up to a line feed or to the end; none at the end. Holds at most `longest` bytes.
+/// Reads up to a line feed or to the end; none at the end. Holds at most `longest` bytes and a line feed.
 fn read_line(reader: &mut impl BufRead, longest: u64) -> io::Result<Option<InputLine>> {
-    let mut line = BytesMut::new();
-    let mut length = 0_u64;
+    let mut line = Vec::new();
+    let mut bytes = 0;
     loop {
-        let available = match reader.fill_buf() {
-            Ok(available) => available,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
-        };
-        if available.is_empty() && length == 0 {
+        line.clear();
+        if reader.take(longest + 1).read_until(b'\n', &mut line)? == 0 && bytes == 0 {
             return Ok(None);
         }
-        let end = available.iter().position(|byte| *byte == b'\n');
-        let part = &available[..end.unwrap_or(available.len())];
-        length += part.len() as u64;
-        if length <= longest {
-            line.extend_from_slice(part);
+        line.pop_if(|last| *last == b'\n');
+        bytes += line.len() as u64;
+        if bytes > MAX_UNENDED_BYTES {
+            return Err(decoding::unended());
         }
-        let ended = end.is_some() || available.is_empty();
-        let used = part.len() + usize::from(end.is_some());
-        reader.consume(used);
-        if ended {
-            return Ok(Some(if length <= longest {
-                InputLine::Whole(line.freeze())
+        if line.len() as u64 <= longest {
+            return Ok(Some(if bytes > longest {
+                InputLine::TooLong { bytes }
             } else {
-                InputLine::TooLong { bytes: length }
+                InputLine::Whole(line.into())
             }));
         }
     }

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
     fs::{self, File, TryLockError},
-    io::{self, Read, Write},
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -78,9 +78,9 @@ impl OffsetFile {
             Err(TryLockError::WouldBlock) => return Err("another consumer is using it".into()),
             locked => locked?,
         }
-        let offsets = match File::open(&path) {
+        let offsets = match text::read(&path, MAX_MIB) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            file => decode(file?, &group)?,
+            text => decode(&text?, &group)?,
         };
         let file = Self {
             path,
@@ -192,7 +192,8 @@ fn context(step: &'static str) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{step}: {error}"))
 }
 
-fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
+/// The content of the file. It is indented unless that would make it too large to be read again.
+fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> io::Result<Vec<u8>> {
     let entry = |(queue, offset): (&MessageQueue, &i64)| Entry {
         topic: queue.topic().into(),
         broker: queue.broker().into(),
@@ -200,26 +201,23 @@ fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Res
         offset: *offset,
     };
     let offsets: Vec<_> = offsets.iter().map(entry).collect();
-    let mut text = serde_json::to_vec_pretty(&Content {
-        version: VERSION,
-        group: group.into(),
-        crc32: Some(checksum(&offsets)?),
-        offsets,
-    })?;
-    text.push(b'\n');
-    Ok(text)
+    let content =
+        Content { version: VERSION, group: group.into(), crc32: Some(checksum(&offsets)?), offsets };
+    for serialize in [serde_json::to_vec_pretty, serde_json::to_vec] {
+        let mut text = serialize(&content)?;
+        text.push(b'\n');
+        if text.len() as u64 <= MAX_MIB << 20 {
+            return Ok(text);
+        }
+    }
+    Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it would be larger than {MAX_MIB} MiB")))
 }
 
-fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, Box<dyn Error>> {
+fn decode(text: &[u8], group: &str) -> Result<BTreeMap<MessageQueue, i64>, Box<dyn Error>> {
     #[derive(Deserialize)]
     struct Head {
         version: u64,
     }
-    let mut text = Vec::new();
-    if file.take(MAX_BYTES + 1).read_to_end(&mut text)? as u64 > MAX_BYTES {
-        return Err("it is larger than 64 MiB".into());
-    }
-    let text = &text::decode(&text)?;
     let damaged = |error: serde_json::Error| format!("it is damaged: {error}");
     let Head { version } = serde_json::from_slice(text).map_err(damaged)?;
     if version != VERSION {
@@ -253,7 +251,7 @@ fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 const VERSION: u64 = 1;
-const MAX_BYTES: u64 = 64 << 20;
+const MAX_MIB: u64 = 64;
 
 #[cfg(test)]
 mod tests {

@@ -45,8 +45,9 @@ pub(crate) struct ProduceArgs {
     /// application properties unless options override them.
     ///
     /// The fields are `body` or `body_base64`, `flag`, `properties`, `tag`, `keys`, `sharding_key`,
-    /// `priority`, `delay` and `delay_level`. Their names are case-insensitive. Unknown fields cause a
-    /// warning, and an invalid line stops the run.
+    /// `priority`, `delay` and `delay_level`. Their names are case-insensitive. An invalid line stops the
+    /// run. An unknown field or a system property makes a line invalid, unless it has a `msg_id`, as the
+    /// lines that rmq prints do.
     #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,

@@ -80,7 +80,10 @@ impl Worker {
     async fn read_ahead(&self, ahead: &mut ReadAhead) -> ! {
         let size = |line: &io::Result<_>| match line {
             Ok((_, InputLine::Whole(body))) => body.len(),
-            Ok((_, InputLine::Message(input))) => input.message.body().len(),
+            Ok((_, InputLine::Message(input))) => {
+                let properties = input.message.properties().map(|(name, value)| name.len() + value.len());
+                input.message.body().len() + properties.sum::<usize>()
+            }
             Ok((_, InputLine::TooLong { .. })) | Err(_) => 0,
         };
         let mut bytes: usize = ahead.iter().map(size).sum();

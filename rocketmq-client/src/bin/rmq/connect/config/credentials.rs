@@ -1,13 +1,21 @@
 //! Completing the table `credentials` from options and the environment, one key at a time.
 
+use rocketmq_transport::text;
 use serde_json::Value;
 
-use super::{section::Table, variables::expand_secret};
+use super::{
+    section::Table,
+    variables::{Variables, expand_secret},
+};
 use crate::connect::access::{AccessKeys, SECRET_KEY_VARIABLE};
 
 /// Fills in the keys of `table`, and replaces its placeholders.
-pub(super) fn complete(table: &mut Table, given: &AccessKeys<'_>) -> Result<(), String> {
-    if table.keys().any(|key| !["access_key", "secret_key", "security_token"].contains(&key.as_str())) {
+pub(super) fn complete(
+    table: &mut Table,
+    given: &AccessKeys<'_>,
+    variables: &mut Variables,
+) -> Result<(), String> {
+    if table.keys().any(|key| !KEYS.contains(&key.as_str())) {
         // Deserializing reports the misspelt key, which helps more than calling the right one missing.
         return Ok(());
     }
@@ -20,7 +28,13 @@ pub(super) fn complete(table: &mut Table, given: &AccessKeys<'_>) -> Result<(), 
         (Some(given), _) => given.into(),
         (None, stored) => stored?.ok_or("`access_key` is missing, so pass --access-key")?,
     };
-    let secret_key = secret_key(take(table, "secret_key"), given)?;
+    let file = table.remove("secret_key_file").filter(|file| !file.is_null());
+    let stored = match (take(table, "secret_key"), file) {
+        (stored, None) => stored,
+        (Ok(None), Some(file)) => secret_in(file, variables),
+        _ => return Err("`secret_key` and `secret_key_file` are mutually exclusive".into()),
+    };
+    let secret_key = secret_key(stored, given)?;
     let security_token = take(table, "security_token")?;
     table.insert("access_key".into(), access_key);
     table.insert("secret_key".into(), secret_key);
@@ -47,9 +61,19 @@ fn secret_key(stored: Result<Option<Value>, String>, given: &AccessKeys<'_>) -> 
     Err(format!("{problem}; --secret-key-file or {SECRET_KEY_VARIABLE} can give the secret key"))
 }
 
+/// The secret key in the `file` that the settings name.
+fn secret_in(mut file: Value, variables: &mut Variables) -> Result<Option<Value>, String> {
+    variables.expand(&mut file)?;
+    let path = file.as_str().ok_or("`secret_key_file` must be a string")?;
+    let secret = text::read_secret(path.as_ref());
+    Ok(Some(secret.map_err(|error| format!("`secret_key_file` cannot be read: {error}"))?.into()))
+}
+
 /// Removes `key`, and returns its expanded value. An empty value counts as missing.
 fn take(table: &mut Table, key: &str) -> Result<Option<Value>, String> {
     let mut value = table.remove(key).unwrap_or_default();
     expand_secret(&mut value)?;
     Ok(Some(value).filter(|value| !value.is_null() && value != ""))
 }
+
+const KEYS: [&str; 4] = ["access_key", "secret_key", "secret_key_file", "security_token"];

@@ -1,39 +1,41 @@
 //! Reads and parses a configuration file. Syntax errors give only the line number, because the file contains
 //! secrets.
 
-use std::{fs::File, io::Read as _, path::Path};
+use std::path::Path;
 
 use rocketmq_transport::text;
+use serde::de::DeserializeSeed as _;
 use serde_json::Value;
 
 use super::yaml;
+use crate::input::bounded::BoundedValues;
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > MAX_BYTES {
-        return Err("it is longer than 1 MiB".to_owned());
-    }
-    let decoded = text::decode(&bytes).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    decoded.ok_or_else(|| "it is neither UTF-8 nor UTF-16".to_owned())
+    text::read_string(path, MAX_MIB).map_err(|error| format!("it cannot be read: {error}"))
 }
 
 /// Parses `text` in the format that the extension of `path` names.
 pub(super) fn parse(path: &Path, text: &str) -> Result<Value, String> {
-    let extension = path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
-    let (format, parsed) = match &*extension {
-        "json" => ("JSON", serde_json::from_str(text).map_err(|error| Some(error.line()))),
-        "toml" => {
-            let line = |start| text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
-            ("TOML", toml::from_str(text).map_err(|error| error.span().map(|span| line(span.start))))
+    let mut values = BoundedValues::new(MAX_VALUES);
+    let parsed = match &*path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase() {
+        "json" => {
+            let mut input = serde_json::Deserializer::from_str(text);
+            let parsed = values.deserialize(&mut input).and_then(|value| input.end().map(|()| value));
+            parsed.map_err(|error| format!("it is not valid JSON in line {}", error.line()))
         }
-        "yaml" | "yml" => return yaml::parse(text),
-        _ => return Err("its name has to end with .toml, .yaml, .yml or .json".to_owned()),
+        "toml" => {
+            let parsed = toml::Deserializer::parse(text).and_then(|input| values.deserialize(input));
+            let line = |start| text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
+            parsed.map_err(|error| match error.span() {
+                Some(span) => format!("it is not valid TOML in line {}", line(span.start)),
+                None => "it is not a single valid TOML document".to_owned(),
+            })
+        }
+        "yaml" | "yml" => yaml::parse(text, &mut values),
+        _ => Err("its name has to end with .toml, .yaml, .yml or .json".to_owned()),
     };
-    parsed.map_err(|line| match line {
-        Some(line) => format!("it is not valid {format} in line {line}"),
-        None => format!("it is not a single valid {format} document"),
-    })
+    parsed.map_err(|reason| values.exceeded().unwrap_or(reason))
 }
 
-const MAX_BYTES: u64 = 1 << 20;
+const MAX_MIB: u64 = 1;
+const MAX_VALUES: usize = 250_000;

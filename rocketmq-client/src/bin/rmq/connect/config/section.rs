@@ -52,28 +52,40 @@ impl Section {
     /// The one section that `matches` accepts. `what` says what it has, for the error if there are several.
     fn only(file: &Value, what: &str, matches: impl Fn(&Table) -> bool) -> Result<Option<Self>, String> {
         let mut found = Vec::new();
-        // The keys are borrowed, since a copy of a long one for each table below it could take gigabytes.
-        let mut open = Vec::from_iter(file.as_object().map(|table| (Vec::new(), table)));
-        while let Some((keys, table)) = open.pop().filter(|_| found.len() < MAX_LISTED) {
-            let inner = table.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_object()?)));
-            open.extend(inner.map(|(key, inner)| ([&keys[..], &[key]].concat(), inner)));
-            if matches(table) {
-                found.push(Self::new(&keys, table));
-            }
-        }
+        find(file, &matches, &mut Vec::new(), &mut found);
         if found.len() > 1 {
-            let names = Vec::from_iter(found.iter().rev().map(Self::name)).join(", ");
+            let names =
+                found.iter().map(|(keys, _)| if keys.is_empty() { ".".into() } else { keys.join(".") });
             return Err(format!(
                 "several sections have {what}, so choose one with --config-section: {}",
-                Excerpt::text(names)
+                Excerpt::text(Vec::from_iter(names).join(", "))
             ));
         }
-        Ok(found.pop())
+        Ok(found.pop().map(|(keys, table)| Self::new(&keys, table)))
     }
 
     /// The name for `--config-section`.
     fn name(&self) -> &str {
         self.prefix.strip_suffix('.').unwrap_or(".")
+    }
+}
+
+/// Adds the tables in `value` that `matches` accepts to `found`, each with the `keys` that lead to it. The
+/// file's limit of nesting bounds the recursion.
+fn find<'a>(
+    value: &'a Value,
+    matches: &impl Fn(&Table) -> bool,
+    keys: &mut Vec<&'a str>,
+    found: &mut Vec<(Vec<&'a str>, &'a Table)>,
+) {
+    let Some(table) = value.as_object().filter(|_| found.len() < MAX_LISTED) else { return };
+    if matches(table) {
+        found.push((keys.clone(), table));
+    }
+    for (key, inner) in table {
+        keys.push(key);
+        find(inner, matches, keys, found);
+        keys.pop();
     }
 }
 

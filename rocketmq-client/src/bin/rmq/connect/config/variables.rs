@@ -6,15 +6,39 @@ use std::env::{self, VarError};
 use rocketmq_transport::Excerpt;
 use serde_json::Value;
 
-/// Replaces the placeholders in all texts of `value`.
-pub(super) fn expand(value: &mut Value) -> Result<(), String> {
-    match value {
-        Value::String(text) => *text = expand_text(text)?,
-        Value::Array(list) => list.iter_mut().try_for_each(expand)?,
-        Value::Object(table) => table.values_mut().try_for_each(expand)?,
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+/// Replaces placeholders, up to [`MAX_BYTES`] in total.
+#[derive(Default)]
+pub(super) struct Variables {
+    inserted_bytes: usize,
+}
+
+impl Variables {
+    /// Replaces the placeholders in all texts of `value`.
+    pub(super) fn expand(&mut self, value: &mut Value) -> Result<(), String> {
+        match value {
+            Value::String(text) => *text = self.expand_text(text)?,
+            Value::Array(list) => list.iter_mut().try_for_each(|value| self.expand(value))?,
+            Value::Object(table) => table.values_mut().try_for_each(|value| self.expand(value))?,
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn expand_text(&mut self, mut rest: &str) -> Result<String, String> {
+        let mut expanded = String::new();
+        while let Some(start) = rest.find("${") {
+            let (placeholder, after) =
+                Placeholder::parse(&rest[start..]).ok_or("expected ${NAME} or ${NAME:default}")?;
+            let value = placeholder.resolve()?;
+            self.inserted_bytes += value.len();
+            if self.inserted_bytes > MAX_BYTES {
+                return Err(format!("the placeholders expand to more than {} MiB", MAX_BYTES >> 20));
+            }
+            expanded.extend([&rest[..start], &value]);
+            rest = after;
+        }
+        Ok(expanded + rest)
+    }
 }
 
 /// Replaces a value that is a placeholder as a whole. Within a secret, `${` can occur by chance.
@@ -23,18 +47,6 @@ pub(super) fn expand_secret(value: &mut Value) -> Result<(), String> {
         *value = placeholder.resolve()?.into();
     }
     Ok(())
-}
-
-fn expand_text(mut rest: &str) -> Result<String, String> {
-    let mut expanded = String::new();
-    while let Some(start) = rest.find("${") {
-        let (placeholder, after) =
-            Placeholder::parse(&rest[start..]).ok_or("expected ${NAME} or ${NAME:default}")?;
-        expanded.push_str(&rest[..start]);
-        expanded.push_str(&placeholder.resolve()?);
-        rest = after;
-    }
-    Ok(expanded + rest)
 }
 
 struct Placeholder<'a> {
@@ -78,3 +90,5 @@ fn closing_brace(text: &str) -> Option<usize> {
         depth == 0
     })
 }
+
+const MAX_BYTES: usize = 1 << 20;
