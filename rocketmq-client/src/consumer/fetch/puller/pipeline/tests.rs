@@ -116,6 +116,7 @@ fn queue_at(broker: &Broker) -> Queue {
         fills_gaps: false,
         has_strict_quotas: false,
         keeps_statistics: false,
+        default_start: crate::QueuePosition::Latest,
         young_queues: Uncommitted::NotFound,
     };
     let settings = FetchSettings { max_pulls: 1, ..FetchSettings::new(rules) };
