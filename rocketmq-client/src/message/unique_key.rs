@@ -3,7 +3,7 @@
 use std::{
     fmt,
     net::{IpAddr, Ipv4Addr},
-    sync::atomic::{AtomicU16, Ordering},
+    sync::atomic::{AtomicU16, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -28,6 +28,32 @@ impl UniqueKey {
     /// The encoded property.
     pub(crate) fn as_property(&self) -> &str {
         str::from_utf8(&self.0).expect(ASCII)
+    }
+
+    /// Fills in the process and the generator. The format has two bytes for the process, so its other bits
+    /// change the generator.
+    #[cold]
+    fn with_generator(self, process: u32, discriminator: u32) -> Self {
+        self.with_digits(
+            GENERATOR,
+            u64::from(process & 0xFFFF) << 32 | u64::from(discriminator ^ (process >> 16)),
+        )
+    }
+
+    /// Fills in the time and the counter.
+    #[inline]
+    fn with_serial(self, time: u32, count: u16) -> Self {
+        self.with_digits(VARYING, u64::from(time) << 16 | u64::from(count))
+    }
+
+    /// Writes the lower 12 digits of `value` from index `start`.
+    #[inline]
+    fn with_digits(mut self, start: usize, mut value: u64) -> Self {
+        for digit in self.0[start..start + 12].iter_mut().rev() {
+            *digit = HEX[(value & 0xF) as usize];
+            value >>= 4;
+        }
+        self
     }
 }
 
@@ -61,6 +87,11 @@ pub(crate) struct UniqueKeys {
     /// The template for ids, with the address (4 bytes), process id (2) and generator (4) filled in. The time
     /// and counter are zero.
     pattern: UniqueKey,
+    discriminator: u32,
+    /// The process that `pattern` names. After a `fork`, the generator also runs in others.
+    creator: u32,
+    /// The time of the latest id in the upper half, and the process that generated it in the lower half.
+    latest: AtomicU64,
     /// Milliseconds since the Unix epoch at `started`. Later times come from the monotonic clock, so that a
     /// wall clock that is set back does not repeat an id.
     origin_ms: u64,
@@ -86,37 +117,52 @@ impl UniqueKeys {
             IpAddr::V6(address) => address.to_ipv4().unwrap_or(Ipv4Addr::LOCALHOST),
         };
         let mut pattern = String::with_capacity(PROPERTY_LENGTH);
-        let process = process_id() & 0xFFFF;
-        let digits = format!("{:08X}{process:04X}{discriminator:08X}{:012X}", address.to_bits(), 0);
+        let digits = format!("{:08X}{:024X}", address.to_bits(), 0);
         properties::push(&mut pattern, properties::UNIQ_KEY, [digits.as_str()]);
+        let creator = process_id();
         let pattern = UniqueKey(pattern.into_bytes().try_into().expect("an id has 32 digits"));
-        let origin_ms = u64::try_from(origin.as_millis()).unwrap_or(u64::MAX);
-        Self { pattern, origin_ms, started: Instant::now(), counter: AtomicU16::new(0) }
+        Self {
+            pattern: pattern.with_generator(creator, discriminator),
+            discriminator,
+            creator,
+            // No id has this time.
+            latest: AtomicU64::new(u64::MAX),
+            origin_ms: u64::try_from(origin.as_millis()).unwrap_or(u64::MAX),
+            started: Instant::now(),
+            counter: AtomicU16::new(0),
+        }
     }
 
     /// Generates an id at `now`.
     pub(crate) fn next(&self, now: Instant) -> UniqueKey {
+        let time = self.time(now);
         // Relaxed: the counter synchronises no other memory; each value is taken once.
-        self.key(self.time(now), self.counter.fetch_add(1, Ordering::Relaxed))
+        self.pattern(time).with_serial(time, self.counter.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Generates `count` ids at `now`.
     pub(crate) fn several(&self, count: usize, now: Instant) -> Vec<UniqueKey> {
-        // The counter wraps around.
         let time = self.time(now);
+        let pattern = self.pattern(time);
+        // The counter wraps around.
         let first = self.counter.fetch_add(count as u16, Ordering::Relaxed);
-        (0..count).map(|index| self.key(time, first.wrapping_add(index as u16))).collect()
+        (0..count).map(|index| pattern.with_serial(time, first.wrapping_add(index as u16))).collect()
     }
 
-    fn key(&self, time: u32, count: u16) -> UniqueKey {
-        let mut key = self.pattern;
-        let digits = &mut key.0[VARYING..DIGITS + UniqueKey::LENGTH];
-        let mut rest = u64::from(time) << 16 | u64::from(count);
-        for digit in digits.iter_mut().rev() {
-            *digit = HEX[(rest & 0xF) as usize];
-            rest >>= 4;
+    /// The template for the current process. Asking for the process is a system call, so only the first id of
+    /// each millisecond does.
+    #[inline]
+    fn pattern(&self, time: u32) -> UniqueKey {
+        // Relaxed: the value is complete in itself.
+        let mut latest = self.latest.load(Ordering::Relaxed);
+        if latest >> 32 != u64::from(time) {
+            latest = u64::from(time) << 32 | u64::from(process_id());
+            self.latest.store(latest, Ordering::Relaxed);
         }
-        key
+        match latest as u32 {
+            process if process == self.creator => self.pattern,
+            process => self.pattern.with_generator(process, self.discriminator),
+        }
     }
 
     /// Milliseconds since the start of the month (UTC), as Java's tools expect. Less than 2^32.
@@ -132,6 +178,8 @@ const HEX: &[u8; 16] = b"0123456789ABCDEF";
 const ASCII: &str = "a key is ASCII";
 /// The index of the first digit in the property, after its name and separator.
 const DIGITS: usize = properties::UNIQ_KEY.len() + 1;
+/// The index of the first digit of the process. The digits of the generator follow.
+const GENERATOR: usize = DIGITS + 8;
 /// The index of the first digit of the time. The digits of the counter follow.
 const VARYING: usize = DIGITS + 20;
 const PROPERTY_LENGTH: usize = properties::UNIQ_KEY.len() + UniqueKey::LENGTH + properties::OVERHEAD;
@@ -150,11 +198,30 @@ mod tests {
         let key = keys.next(Instant::now());
         let key = key.as_str();
         assert_eq!(key.len(), UniqueKey::LENGTH);
-        assert_eq!((&key[..8], &key[12..20], &key[28..]), ("0A000001", "ABCD1234", "0000"));
+        let generator = format!("{:08X}", 0xABCD_1234 ^ (process_id() >> 16));
+        assert_eq!((&key[..8], &key[12..20], &key[28..]), ("0A000001", &*generator, "0000"));
         assert_eq!(u16::from_str_radix(&key[8..12], 16).ok(), Some(process_id() as u16));
         let time = u32::from_str_radix(&key[20..28], 16).unwrap();
         assert!(time >= 86_405_000);
         assert_eq!(&keys.next(Instant::now()).as_str()[28..], "0001");
+    }
+
+    #[test]
+    fn a_generator_that_a_fork_has_copied_names_its_new_process() {
+        let new = || UniqueKeys::new(Ipv4Addr::LOCALHOST.into(), 7, Duration::ZERO);
+        let own = new().next(Instant::now());
+        for parent in [process_id() + 1, process_id() + (1 << 16)] {
+            // The parent has generated no id, or one in an earlier millisecond.
+            for latest in [u64::MAX, u64::from(parent)] {
+                let pattern = own.with_generator(parent, 7);
+                let keys = UniqueKeys { pattern, creator: parent, latest: latest.into(), ..new() };
+                let now = Instant::now() + Duration::from_millis(1);
+                for key in [keys.next(now), keys.next(now), keys.several(1, now)[0]] {
+                    assert_eq!(key.as_str()[..20], own.as_str()[..20]);
+                    assert_ne!(key.as_str()[..20], pattern.as_str()[..20]);
+                }
+            }
+        }
     }
 
     #[test]
