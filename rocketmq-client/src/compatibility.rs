@@ -87,6 +87,7 @@ macro_rules! features {
 features! {
     OFFSET_DELETION = (4, 9, 0), "deleting the offsets of a group", "a new group with this name would resume at the old offsets, so reset them";
     DEAD_LETTER_READS = (4, 9, 2), "reading a new topic of dead letters", "make it readable with mqadmin updateTopicPerm -p 6";
+    LIGHT_QUEUES = (4, 9, 3), "a light message queue", "send the message without INNER_MULTI_DISPATCH";
     CODECS = (4, 9, 4), "reading LZ4 and zstd in Java", "Java consumers of that version drop such a message and the rest of its response without an error, so use zlib if there are any";
     CLUSTER_DELETION = (4, 9, 4), "deleting a topic in one cluster", "";
     POP = (5, 0, 0), "POP", "use a GroupConsumer";
@@ -101,6 +102,7 @@ features! {
     ORDERED_BATCH_ACK = (5, 1, 4), "several acks of ordered messages in one request", "";
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
     PRIORITY = (5, 4, 0), "a priority", "the message is delivered like any other";
+    LITE_TOPIC = (5, 5, 0), "a lite topic", "send the message without __LITE_TOPIC";
 }
 
 /// The server does not support an operation, so nothing was sent. The error message names the required
@@ -155,8 +157,6 @@ const FIRST_OF_FOUR: i32 = 212;
 
 #[cfg(test)]
 mod tests {
-    use rocketmq_transport::ServerConfig;
-
     use super::*;
 
     #[test]
@@ -175,11 +175,5 @@ mod tests {
         for position in [0, -1, i32::MAX] {
             assert!(Feature::ALL.iter().all(|feature| !ServerVersion(position).lacks(feature)), "{position}");
         }
-    }
-
-    #[test]
-    fn the_embedded_broker_lacks_only_priorities() {
-        let version = ServerVersion(ServerConfig::default().version.into());
-        assert!(Feature::ALL.iter().all(|feature| version.lacks(feature) == (*feature == Feature::PRIORITY)));
     }
 }

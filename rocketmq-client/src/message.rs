@@ -117,7 +117,13 @@ impl Message {
     /// # Errors
     ///
     /// Fails if the name or the value is blank or contains U+0001 or U+0002, or if the name is reserved for
-    /// brokers and clients. The value of `INNER_MULTI_DISPATCH` must not contain `/` or `\`.
+    /// brokers and clients.
+    ///
+    /// A message can name a lite topic or light message queues, but not both:
+    ///
+    /// - `__LITE_TOPIC` has at most 121 bytes, without `,`, `$`, `/`, `\` or U+0000.
+    /// - `INNER_MULTI_DISPATCH` lists distinct names, separated by commas. Each starts with `%LMQ%`, and has
+    ///   at most 255 bytes, without `/`, `\` or U+0000.
     pub fn with_property(
         mut self,
         name: impl Into<String>,
@@ -140,6 +146,12 @@ impl Message {
         let name = name.into();
         let value = value.into();
         validate::property(&name, &value)?;
+        if properties::QUEUE_NAMES.contains(&&*name)
+            && let Some(property) = self.queue_name_property().filter(|other| *other != name)
+        {
+            let reason = "a message cannot have both a lite topic and light message queues";
+            return Err(MessageError::Dispatch { property, reason });
+        }
         self.put_property(name, value);
         Ok(())
     }
@@ -221,9 +233,9 @@ impl Message {
     /// The order is not strict: the broker skips a queue while it is serving another request from that queue,
     /// or committing the queue's offset.
     ///
-    /// Brokers ignore the priority of a message with a sharding key or a delay, in a transaction, or in an
-    /// explicit batch. Brokers older than 5.4.0 ignore all priorities, and the client logs one warning per
-    /// such broker.
+    /// Brokers ignore the priority of a message with a sharding key or a delay, or in a transaction. An
+    /// explicit batch is refused. Brokers older than 5.4.0 ignore all priorities, and the client logs one
+    /// warning per such broker.
     ///
     /// # Examples
     ///
@@ -387,6 +399,13 @@ impl Message {
     /// The name of a property that brokers would ignore in a batch, if it has one.
     pub(crate) fn dispatch_property(&self) -> Option<&'static str> {
         self.properties().find_map(|(name, _)| properties::DISPATCH.into_iter().find(|known| *known == name))
+    }
+
+    /// The name of the property for its lite topic or its light message queues, if it has one.
+    #[inline]
+    pub(crate) fn queue_name_property(&self) -> Option<&'static str> {
+        self.properties()
+            .find_map(|(name, _)| properties::QUEUE_NAMES.into_iter().find(|known| *known == name))
     }
 
     /// The topic, for cloning.

@@ -94,6 +94,7 @@ async fn listen(
 ) -> Result<Server, EmbeddedBrokerError> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut config = ServerConfig::default();
+    config.version = VERSION;
     config.max_in_flight = MAX_IN_FLIGHT;
     Server::bind_with_faults(address, Arc::clone(handler), config, script.clone())
         .await
@@ -159,3 +160,17 @@ impl Handler for InterruptibleHandler {
 
 /// A consumer can have a held pull for each of its queues on one connection, beside its other requests.
 const MAX_IN_FLIGHT: NonZeroUsize = const { NonZeroUsize::new(16_384).expect("it is not zero") };
+
+/// The version in responses: 5.5.0, so that clients send messages with any feature.
+const VERSION: i16 = 513;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compatibility::{Feature, ServerVersion};
+
+    #[test]
+    fn the_reported_version_lacks_no_feature() {
+        assert!(Feature::ALL.iter().all(|feature| !ServerVersion(VERSION.into()).lacks(feature)));
+    }
+}

@@ -656,12 +656,6 @@ pub const EVENTS: &[Event] = &[
         next: "Set max_message_size to the broker's maxMessageSize.",
     },
     Event {
-        name: "batch_property_ignored",
-        title: "brokers ignore a property of batched messages",
-        party: Application,
-        next: "Send such messages individually.",
-    },
-    Event {
         name: "compression_unsupported",
         title: "an old broker does not support the compression codec",
         party: Broker,

@@ -27,6 +27,8 @@ impl Delay {
     pub(super) fn property(self) -> (&'static str, String) {
         match self {
             Self::Level(level) => (DELAY, level.to_string()),
+            // Brokers refuse a number that is no Java `long`.
+            Self::After(delay) if delay > MAX_DELAY => (TIMER_DELAY_MS, u64::MAX.to_string()),
             Self::After(delay) => (TIMER_DELAY_MS, delay.as_millis().to_string()),
             Self::Until(time) => {
                 let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -35,3 +37,6 @@ impl Delay {
         }
     }
 }
+
+/// A longer delay could overflow when the broker adds the time, and the message would be delivered at once.
+const MAX_DELAY: Duration = Duration::from_millis(1 << 62);

@@ -35,6 +35,9 @@ pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
 pub(crate) const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
 /// The property for the lite topic that gets the message besides its parent topic.
 pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
+/// The properties that name queues which get the message besides its topic. If a message has both, brokers
+/// replace the light message queues with the lite topic.
+pub(crate) const QUEUE_NAMES: [&str; 2] = [LITE_TOPIC, LIGHT_QUEUES];
 /// The properties that applications may set, and by which a broker decides where or when a message is
 /// delivered. It ignores them in a batch.
 pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, START_DELIVER_TIME];

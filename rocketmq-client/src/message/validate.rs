@@ -1,10 +1,12 @@
 //! Message validation, which runs before anything is sent. Errors never quote a body, a key or a property
 //! value.
 
+use std::collections::HashSet;
+
 use rocketmq_transport::Excerpt;
 
 use super::{
-    properties::{LIGHT_QUEUES, NAME_END, VALUE_END},
+    properties::{LIGHT_QUEUES, LITE_TOPIC, NAME_END, VALUE_END},
     queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
 };
 
@@ -101,6 +103,14 @@ pub enum MessageError {
         /// The property that sets the delay.
         property: &'static str,
     },
+    /// A transactional message has a lite topic or light message queues. Brokers would add it to them before
+    /// the commit, and even if it is rolled back.
+    #[error("a transactional message cannot have {property}: its queues would get it before the commit")]
+    #[non_exhaustive]
+    TransactionDispatch {
+        /// The property that names the queues.
+        property: &'static str,
+    },
     /// A message cannot be replied to, because it was not sent as a request.
     #[error("the received message is not a request: it has no {property} property")]
     NoRequest {
@@ -119,6 +129,16 @@ pub enum MessageError {
     /// use it as the name of a folder.
     #[error("a name in the {LIGHT_QUEUES} property contains a slash or a backslash")]
     LightQueueName,
+    /// Brokers would not add the message to the lite topic (`__LITE_TOPIC`) or to all light message queues
+    /// (`INNER_MULTI_DISPATCH`) that it names.
+    #[error("the {property} property is invalid: {reason}")]
+    #[non_exhaustive]
+    Dispatch {
+        /// The name of the property.
+        property: &'static str,
+        /// The rule that it breaks.
+        reason: &'static str,
+    },
     /// The producer's [selector](crate::ProducerBuilder::queue_selector) could not select a queue for the
     /// sharding key.
     #[error("no queue for the sharding key: {reason}")]
@@ -192,13 +212,44 @@ pub(crate) fn existing_topic(name: &str) -> Result<(), MessageError> {
 /// Checks one property of the application.
 pub(crate) fn property(name: &str, value: &str) -> Result<(), MessageError> {
     property_text(name, value)?;
-    check(name != LIGHT_QUEUES || !value.contains(['/', '\\']), MessageError::LightQueueName)?;
+    match name {
+        LITE_TOPIC => lite_topic(value)?,
+        LIGHT_QUEUES => light_queues(value)?,
+        _ => {}
+    }
     let is_reserved =
         |reserved: &&str| *reserved == name || (*reserved == TRANSIENT && name.starts_with(TRANSIENT));
     match RESERVED_PROPERTIES.into_iter().find(is_reserved) {
         Some(name) => Err(MessageError::PropertyReserved { name }),
         None => Ok(()),
     }
+}
+
+/// Checks the name of a lite topic. Brokers do not. They make it the light queue `%LMQ%$PARENT$NAME`.
+fn lite_topic(name: &str) -> Result<(), MessageError> {
+    let invalid = |reason| MessageError::Dispatch { property: LITE_TOPIC, reason };
+    let has_separator = name.contains([',', '$', '/', '\\', '\0']);
+    check(
+        !has_separator,
+        invalid("the name contains a comma, a dollar sign, a slash, a backslash or U+0000"),
+    )?;
+    check(name.len() <= MAX_LITE_TOPIC, invalid("the name has more than 121 bytes"))
+}
+
+/// Checks a list of light message queues. Brokers do not. They use each name for a folder.
+fn light_queues(list: &str) -> Result<(), MessageError> {
+    check(!list.contains(['/', '\\']), MessageError::LightQueueName)?;
+    let invalid = |reason| MessageError::Dispatch { property: LIGHT_QUEUES, reason };
+    check(!list.contains('\0'), invalid("a name contains U+0000"))?;
+    let mut names = HashSet::new();
+    // Brokers ignore commas at the end.
+    for name in list.trim_end_matches(',').split(',') {
+        check(name.starts_with(LIGHT_QUEUE_PREFIX), invalid("a name does not start with %LMQ%"))?;
+        check(name.len() <= MAX_LIGHT_QUEUE, invalid("a name has more than 255 bytes"))?;
+        // The broker would advance the queue's offset twice for one message.
+        check(names.insert(name), invalid("a name is listed twice"))?;
+    }
+    Ok(())
 }
 
 /// Checks that brokers can store a property.
@@ -256,6 +307,12 @@ const MAX_CONSUMER_GROUP: usize = 255;
 /// The longest topic names that brokers accept: for ordinary topics, and for retry and dead-letter topics.
 const MAX_TOPIC: usize = 127;
 const MAX_TOPIC_OF_GROUP: usize = 255;
+/// The start of the name of every light message queue (`MixAll.LMQ_PREFIX`).
+const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+/// The longest name of a folder, in bytes.
+const MAX_LIGHT_QUEUE: usize = 255;
+/// The longest name of a lite topic, in bytes, whose light queue has a valid name with any parent topic.
+const MAX_LITE_TOPIC: usize = MAX_LIGHT_QUEUE - LIGHT_QUEUE_PREFIX.len() - "$$".len() - MAX_TOPIC;
 /// The longest properties that brokers accept (32,767 bytes), less 512 bytes for those they add: region,
 /// trace switch, cluster, and the real topic and queue of a delayed message.
 const MAX_PROPERTIES: usize = 32_767 - 512;

@@ -1,6 +1,8 @@
 //! Properties by which a broker decides where and when a message is delivered: priorities, lite topics and
 //! light message queues.
 
+use std::time::Duration;
+
 use rocketmq_client::{
     BrokerSelection, Delay, Message, MessageQueue, SendOptions, TopicChange, TopicMessageType,
 };
@@ -9,7 +11,8 @@ use rocketmq_tests::apache::Cluster;
 use crate::{
     pop::basics::{from_start, next},
     support::setup::{
-        BUDGET, client, cluster_for_consumers, cluster_of, producer, proxied, serving_consumers, started,
+        BUDGET, client, cluster_for_consumers, cluster_of, cluster_of_version_four, producer, proxied,
+        serving_consumers, started,
     },
 };
 
@@ -50,7 +53,7 @@ async fn a_consumer_receives_higher_priorities_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_a_delay_a_transaction_and_a_batch_cancel_a_priority() {
+async fn a_key_a_delay_and_a_transaction_cancel_a_priority() {
     let cluster = cluster_for_consumers();
     cluster.create_typed_topic("no-priority", 4, "PRIORITY").unwrap();
     let producer = started(producer(cluster.namesrv())).await;
@@ -60,10 +63,9 @@ async fn a_key_a_delay_a_transaction_and_a_batch_cancel_a_priority() {
     for message in [message().with_sharding_key("k").unwrap(), message().with_delay(Delay::Level(1))] {
         producer.send_with(message, options.clone()).await.unwrap();
     }
-    producer.send_batch(&[message()], options.clone()).await.unwrap();
     producer.begin_transaction(message(), options).await.unwrap().commit().await.unwrap();
     let consumer = from_start(&client(cluster), "no-priority", "no-priority").build().unwrap();
-    for _ in 0..4 {
+    for _ in 0..3 {
         let delivery = next(&consumer).await;
         assert_eq!(delivery.queue().id(), 1);
         delivery.ack().await.unwrap();
@@ -104,7 +106,9 @@ async fn light_queues_and_lite_topics_get_their_messages_and_the_parent_topic_ca
     ] {
         cluster.create_typed_topic(topic, 1, kind).unwrap();
         let message = |body: &'static str| Message::new(topic, body).with_property(name, value).unwrap();
-        producer.send_batch(&[message("in a batch")], SendOptions::default()).await.unwrap();
+        // The first would not reach the queues. The second would reach them before its commit.
+        let batch = producer.send_batch(&[message("in a batch")], SendOptions::default()).await;
+        let half = producer.begin_transaction(message("undecided"), SendOptions::default()).await;
         producer.send(message("alone")).await.unwrap();
         producer.send(message("alone").with_sharding_key(value).unwrap()).await.unwrap();
         for _ in 0..3 {
@@ -114,17 +118,49 @@ async fn light_queues_and_lite_topics_get_their_messages_and_the_parent_topic_ca
         cluster.wait_for_index().unwrap();
         for queue in queues {
             let records = pull(&cluster, queue);
-            assert_eq!(["alone", "in a batch"].map(|body| records.matches(body).count()), [5, 0], "{queue}");
+            assert_eq!(["alone", "undecided"].map(|body| records.matches(body).count()), [5, 0], "{queue}");
         }
+        assert_eq!([batch.unwrap_err().code_id(), half.unwrap_err().code_id()], ["RMQ-C01"; 2]);
         let consumer = from_start(&client, topic, topic).build().unwrap();
-        for _ in 0..6 {
+        for _ in 0..5 {
             let delivery = next(&consumer).await;
             assert_eq!(delivery.property(name), Some(value));
             delivery.ack().await.unwrap();
         }
     }
+    // The longest names still fit into the name of a folder.
+    let (parent, name) = ("p".repeat(127), "n".repeat(121));
+    cluster.create_typed_topic(&parent, 1, "LITE").unwrap();
+    producer
+        .send(Message::new(&*parent, "long").with_property("__LITE_TOPIC", &name).unwrap())
+        .await
+        .unwrap();
+    cluster.wait_for_index().unwrap();
+    assert!(pull(&cluster, &format!("%LMQ%${parent}${name}")).contains("long"));
     let error = client.pull_consumer("readers", "%LMQ%a").build().unwrap().start().await.unwrap_err();
     assert_eq!(error.code_id(), "RMQ-C03", "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lite_topic_is_not_sent_to_version_four() {
+    let cluster = cluster_of_version_four();
+    cluster.create_topic("no-lite", 1).unwrap();
+    let message = Message::new("no-lite", "job").with_property("__LITE_TOPIC", "user-7").unwrap();
+    let error = started(producer(cluster.namesrv())).await.send(message).await.unwrap_err();
+    assert!(error.to_string().contains("a lite topic needs RocketMQ 5.5.0"), "{error}");
+}
+
+/// The broker adds the delay to the time, and delivers the message at once if that overflows.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_delays_are_refused() {
+    let cluster = cluster_for_consumers();
+    cluster.create_topic("never-due", 1).unwrap();
+    let producer = started(producer(cluster.namesrv())).await;
+    for delay in [Duration::from_millis(i64::MAX.unsigned_abs()), Duration::MAX] {
+        let message = Message::new("never-due", "job").with_delay(Delay::After(delay));
+        let error = producer.send(message).await.unwrap_err();
+        assert!(error.to_string().contains("timer message illegal"), "{error}");
+    }
 }
 
 /// The records of a light queue, as text. It has no route, so only its broker can be asked.

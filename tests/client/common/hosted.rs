@@ -15,7 +15,7 @@ use serde_json::{from_value, json};
 
 use crate::support::{
     network::{Network, ONE_BROKER, SEND, STORED, Scripted, message},
-    values::{HOUR, V4_9_0},
+    values::{HOUR, V4_9_0, V5_5_0},
 };
 
 const START_DELIVER_TIME: &str = "__STARTDELIVERTIME";
@@ -77,26 +77,32 @@ fn an_address_that_promises_encryption_or_has_a_path_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn no_automatic_batch_hides_a_property_on_which_brokers_act() {
-    for name in ["_SYS_MSG_PRIORITY_", "__LITE_TOPIC", START_DELIVER_TIME, "INNER_MULTI_DISPATCH"] {
+    for (name, value) in [
+        ("_SYS_MSG_PRIORITY_", "7"),
+        ("__LITE_TOPIC", "7"),
+        (START_DELIVER_TIME, "7"),
+        ("INNER_MULTI_DISPATCH", "%LMQ%7"),
+    ] {
         let network = Network::default();
         network.name_server(ONE_BROKER);
         let broker = network.always("a:1", STORED);
+        broker.set_version(V5_5_0);
         let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
-        let marked = || message().with_property(name, "7").unwrap();
+        let marked = || message().with_property(name, value).unwrap();
         try_join_all((0..5).map(|_| producer.send(marked()))).await.unwrap();
         for _ in 0..5 {
             drop(producer.submit(marked()).await.unwrap());
             drop(producer.submit(marked().with_sharding_key("k").unwrap()).await.unwrap());
         }
         producer.flush().await.unwrap();
-        assert_eq!(in_headers(&broker, name), vec![Some("7".to_owned()); 15], "{name}");
+        assert_eq!(in_headers(&broker, name), vec![Some(value.to_owned()); 15], "{name}");
     }
 }
 
 #[test]
 fn a_forwarded_message_has_neither_the_delivery_time_nor_the_light_queues_of_its_original() {
-    for name in [START_DELIVER_TIME, "INNER_MULTI_DISPATCH"] {
-        let received = ReceivedMessage::builder(message().with_property(name, "7").unwrap()).build();
+    for (name, value) in [(START_DELIVER_TIME, "7"), ("INNER_MULTI_DISPATCH", "%LMQ%7")] {
+        let received = ReceivedMessage::builder(message().with_property(name, value).unwrap()).build();
         assert_eq!(Message::from(received).property(name), None, "{name}");
     }
 }
@@ -106,6 +112,27 @@ fn the_name_of_a_light_queue_is_no_path() {
     for names in ["%LMQ%a,%LMQ%b/c", "%LMQ%a\\b"] {
         let error = message().with_property("INNER_MULTI_DISPATCH", names).unwrap_err();
         assert!(error.to_string().contains("contains a slash"), "{error}");
+    }
+}
+
+#[test]
+fn a_lite_topic_or_light_queue_that_brokers_cannot_index_is_refused() {
+    let (lite, light) = ("__LITE_TOPIC", "INNER_MULTI_DISPATCH");
+    let accepts = |name, value: &str| message().with_property(name, value).is_ok();
+    for name in ["smith,john", "team/red", "team\\red", "a$b", "a\0b", &"x".repeat(122), &"ü".repeat(61)] {
+        assert!(!accepts(lite, name), "{name}");
+    }
+    for names in
+        ["a", "%LMQ%smith,john", "%LMQ%a, %LMQ%b", "%LMQ%a,,%LMQ%b", "%LMQ%a,%LMQ%a", "%LMQ%a\0", ","]
+    {
+        assert!(!accepts(light, names), "{names}");
+    }
+    assert!(!accepts(light, &format!("%LMQ%{}", "x".repeat(251))));
+    assert!(accepts(lite, "user-7.a b") && accepts(lite, &"x".repeat(121)));
+    assert!(accepts(light, "%LMQ%a,%LMQ%b,") && accepts(light, &format!("%LMQ%{}", "x".repeat(250))));
+    // The broker would replace the light queues with the lite topic.
+    for (first, second) in [(lite, light), (light, lite)] {
+        message().with_property(first, "%LMQ%a").unwrap().with_property(second, "%LMQ%a").unwrap_err();
     }
 }
 

@@ -14,10 +14,11 @@ use crate::support::{
         Scripted, TWO_BROKERS, answer, message,
     },
     records::{Popped, record},
-    values::V4_9_0,
+    values::{V4_9_0, V5_5_0},
 };
 
 // Ordinals of `MQVersion`.
+const V4_9_3: i16 = 399;
 const V4_9_4: i16 = 401;
 const V5_0_0: i16 = 413;
 const V5_1_1: i16 = 435;
@@ -213,5 +214,19 @@ async fn a_broker_that_ignores_a_priority_is_named_once() {
             producer.send(message().with_priority(priority)).await.unwrap();
         }
         assert_eq!(log.with_event("priorities_unsupported").len(), warnings, "{version}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lite_topic_or_light_queue_is_not_sent_to_a_broker_that_is_too_old_for_it() {
+    for (name, old, since) in [("__LITE_TOPIC", V5_4_0, V5_5_0), ("INNER_MULTI_DISPATCH", V4_9_3 - 2, V4_9_3)]
+    {
+        for (version, is_sent) in [(old, false), (since, true), (0, true)] {
+            let (network, broker) = network_of(version, |_, _| STORED);
+            let message = message().with_property(name, "%LMQ%a").unwrap();
+            let sent = network.producer().build().unwrap().send(message).await;
+            assert_eq!(sent.err().map(|error| error.code_id()), (!is_sent).then_some("RMQ-C24"), "{version}");
+            assert_eq!(broker.count(SEND), usize::from(is_sent));
+        }
     }
 }

@@ -3,10 +3,7 @@
 use rocketmq_client::{
     BatchLimits, EmbeddedBroker, Message, MessageError, Producer, SendErrorKind, SendOptions,
 };
-use rocketmq_transport::{
-    Certainty,
-    test_support::{LogSink, steady_clock},
-};
+use rocketmq_transport::{Certainty, test_support::steady_clock};
 
 use crate::support::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer};
 
@@ -119,24 +116,26 @@ async fn a_batch_has_no_unique_key_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_property_that_brokers_ignore_in_a_batch_is_named_once() {
-    let (network, log) = (Network::default(), LogSink::install());
+async fn a_batch_with_a_property_that_brokers_would_ignore_is_refused() {
+    let network = Network::default();
     network.name_server(ONE_BROKER);
-    network.always("a:1", STORED);
+    let broker = network.always("a:1", STORED);
     let producer = network.producer().build().unwrap();
-    for name in [
-        "colour",
-        "_SYS_MSG_PRIORITY_",
-        "__LITE_TOPIC",
-        "__LITE_TOPIC",
-        "INNER_MULTI_DISPATCH",
-        "__STARTDELIVERTIME",
+    for (name, value, reason) in [
+        ("_SYS_MSG_PRIORITY_", "1", "a priority"),
+        ("__LITE_TOPIC", "a", "a lite topic"),
+        ("INNER_MULTI_DISPATCH", "%LMQ%a", "light message queues"),
+        ("__STARTDELIVERTIME", "1", "a delay"),
     ] {
         let batch =
-            [Message::new("orders", "a"), Message::new("orders", "b").with_property(name, "1").unwrap()];
-        producer.send_batch(&batch, SendOptions::default()).await.unwrap();
+            [Message::new("orders", "a"), Message::new("orders", "b").with_property(name, value).unwrap()];
+        for error in [
+            producer.send_batch(&batch, SendOptions::default()).await.unwrap_err(),
+            producer.send_batches(&batch, limits(1), SendOptions::default()).await.unwrap_err(),
+        ] {
+            let expected = format!("message 1 cannot be part of the batch: it has {reason}");
+            assert!(error.to_string().contains(&expected), "{error}");
+        }
     }
-    let lines = log.with_event("batch_property_ignored");
-    let named = Vec::from_iter(lines.iter().map(|line| line.fields["property"].as_str()));
-    assert_eq!(named, ["_SYS_MSG_PRIORITY_", "__LITE_TOPIC", "INNER_MULTI_DISPATCH", "__STARTDELIVERTIME"]);
+    assert_eq!(broker.count(SEND), 0);
 }

@@ -33,6 +33,7 @@ pub(crate) const SMALLEST_BUFFER: usize = 16;
 
 /// The version number that a broker of 4.9.0 reports.
 pub(crate) const V4_9_0: i16 = 393;
+pub(crate) const V5_5_0: i16 = 513;
 
 /// The producer groups in a heartbeat.
 pub(crate) fn groups(heartbeat: &Command) -> Vec<String> {

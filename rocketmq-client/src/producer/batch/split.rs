@@ -11,7 +11,6 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use rocketmq_transport::Excerpt;
 use tracing::Instrument;
 
 use crate::{
@@ -281,15 +280,6 @@ async fn deliver_batch(
         Ok(batch) => batch,
         Err(error) => return Err(invalid_batch_error(producer, messages, options, error)),
     };
-    if let Some(property) = messages.iter().find_map(Message::dispatch_property)
-        && producer.client.log.is_due(&format!("{property} {}", message.topic()))
-    {
-        let topic = Excerpt::name(message.topic());
-        tracing::warn!(
-            event = "batch_property_ignored", %topic, property,
-            "brokers ignore a property of batched messages; send messages with this property individually"
-        );
-    }
     // Use the first message's id, because brokers index the ids of the messages in a batch.
     let spec = SendSpec {
         kind: MessageKind::Batch,

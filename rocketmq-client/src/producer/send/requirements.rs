@@ -13,7 +13,10 @@ use super::{
 use crate::{
     address::broker::BrokerAddress,
     compatibility::{Feature, UnsupportedFeature},
-    message::compression::CompressionFormat,
+    message::{
+        compression::CompressionFormat,
+        properties::{LIGHT_QUEUES, LITE_TOPIC},
+    },
     protocol::{code, operation::server_version},
 };
 
@@ -22,6 +25,7 @@ use crate::{
 pub(super) fn exist(spec: &SendSpec<'_>, payload: &Payload) -> bool {
     spec.message.has_timer()
         || spec.message.priority().is_some()
+        || spec.message.queue_name_property().is_some()
         || has_newer_codec(payload)
         || needs_proxy_for_replies(spec)
 }
@@ -52,6 +56,14 @@ pub(super) async fn lack(
         && let Err(lack) = version.require(Feature::TIMER)
     {
         return Ok(Some(lack));
+    }
+    // An older broker would store the message in its parent topic only.
+    for (property, feature) in [(LITE_TOPIC, Feature::LITE_TOPIC), (LIGHT_QUEUES, Feature::LIGHT_QUEUES)] {
+        if spec.message.property(property).is_some()
+            && let Err(lack) = version.require(feature)
+        {
+            return Ok(Some(lack));
+        }
     }
     // No proxy up to 5.5.0 supports replies, so there is no version to compare with. Probe with an empty
     // reply, which has no effect on any server.

@@ -76,13 +76,14 @@ pub(crate) async fn send_half(
 ) -> Result<SendReceipt, SendError> {
     let mut observed = ObservedSend::prepared(producer, &mut message);
     observed.is_half = true;
-    let delay = message.delay_property();
+    let delay = message.delay_property().map(|property| MessageError::TransactionDelay { property });
+    let queues = message.queue_name_property().map(|property| MessageError::TransactionDispatch { property });
     message.put_property(properties::HALF_MESSAGE.into(), "true".into());
     let group = producer.client.routes.namespace().qualify(producer.member.group());
     message.put_property(properties::PRODUCER_GROUP.into(), group.into_owned());
     let spec = SendSpec { kind: MessageKind::Half, message_id, ..SendSpec::new(producer, message, options) };
-    if let Some(property) = delay {
-        let error = observed.span.in_scope(|| invalid(&spec, MessageError::TransactionDelay { property }));
+    if let Some(reason) = delay.or(queues) {
+        let error = observed.span.in_scope(|| invalid(&spec, reason));
         observed.failed(&error);
         return Err(error);
     }

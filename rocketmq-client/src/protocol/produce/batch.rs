@@ -93,7 +93,12 @@ fn difference(first: &Message, message: &Message) -> Option<&'static str> {
     if message.sharding_key() != first.sharding_key() {
         return Some("its sharding key differs from the first message's");
     }
-    message.delay_property().map(|_| "it has a delay")
+    match message.dispatch_property() {
+        Some(properties::PRIORITY) => Some("it has a priority"),
+        Some(properties::LITE_TOPIC) => Some("it has a lite topic"),
+        Some(properties::LIGHT_QUEUES) => Some("it has light message queues"),
+        other => other.or_else(|| message.delay_property()).map(|_| "it has a delay"),
+    }
 }
 
 /// Appends an entry. Its length field counts itself; magic and checksum are not used.
