@@ -123,6 +123,9 @@ impl Client {
     /// The client stops accepting sends, waits up to `bound` for the sends in progress, unregisters all
     /// groups, and closes its connections. Each send that is still in progress then fails with its own error.
     ///
+    /// Within the same bound, it waits for unconfirmed transaction commits, as
+    /// [`Producer::shutdown`](crate::Producer::shutdown) does. That covers the producers that still exist.
+    ///
     /// Consumers stop delivering, and release their buffered messages. The shutdown first waits for running
     /// handlers, and for messages that the application has received but not yet settled (acknowledged,
     /// retried or dead-lettered). Sends are still accepted during this wait. The wait stops 500 ms before

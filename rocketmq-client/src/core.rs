@@ -196,7 +196,7 @@ impl ClientCore {
     }
 
     /// Shuts the client down with all its producers: accepts no more operations, waits up to `bound` for
-    /// those in progress, unregisters all groups and closes the connections.
+    /// those in progress and for unconfirmed commits, unregisters all groups and closes the connections.
     pub(crate) fn shut_down(&self, bound: Duration) -> BoxFuture<'_, ShutdownReport> {
         boxed(async move {
             let deadline = RequestDeadline::after(bound);
@@ -205,7 +205,8 @@ impl ClientCore {
                 let leave = async {
                     // Running handlers may still send, so wait for them before closing the producers.
                     until(deadline.at(), handlers).await;
-                    let mut report = drain(&self.registration.members.close(), deadline).await;
+                    let commits = self.transaction_checkers.last_checks();
+                    let mut report = drain(&self.registration.members.close(), commits, deadline).await;
                     report.unregistered = self.registration.close(deadline).await;
                     report
                 };
@@ -233,18 +234,19 @@ impl ClientCore {
         })
     }
 
-    /// Shuts one producer down: accepts no more operations, waits up to `bound` for those in progress, and
-    /// unregisters the group unless another producer uses it.
+    /// Shuts one producer down: accepts no more operations, waits up to `bound` for those in progress and for
+    /// unconfirmed commits, and unregisters the group unless another producer uses it.
     pub(crate) async fn shut_down_member(
         &self,
         member: &ClientMember,
+        transactions: &TransactionChecker,
         shutdown: &Shutdown,
         bound: Duration,
     ) -> ShutdownReport {
         let members = slice::from_ref(member);
         let deadline = RequestDeadline::after(bound);
         let shut_down = async {
-            let mut report = drain(members, deadline).await;
+            let mut report = drain(members, transactions.last_checks(), deadline).await;
             report.unregistered = self.registration.leave(member, deadline).await;
             report
         };

@@ -72,13 +72,14 @@ pub use self::{
     resolve::{Resolution, ResolveError, ResolveErrorKind, UnknownMessage},
     state::{batcher::AutoBatch, sharding_keys::PausedKey},
     submit::PendingSend,
-    transaction::Transaction,
+    transaction::{Transaction, TransactionError},
 };
 use crate::{
     cluster::routes::{LookupError, RouteError},
     core::ShutdownReport,
-    error::build::BuildError,
+    error::{build::BuildError, operation::PeerFailure},
     message::Message,
+    runtime::time::until,
 };
 
 /// Why a producer could not be started.
@@ -94,22 +95,27 @@ pub enum StartError {
         /// The topic.
         topic: Arc<str>,
     },
+    /// The producer has a transaction checker, and every broker of its topics has refused to register it.
+    /// This holds the refusal of one of them.
+    #[error("no broker can ask the transaction checker, because all refuse to register the producer: {0}")]
+    Refused(PeerFailure),
     /// The producer was shut down.
     #[error("the producer was shut down")]
     Closed,
 }
 
 impl StartError {
-    /// Always [`Stage::Route`]. The individual name server requests report their own stages.
+    /// [`Stage::Route`], unless brokers have [refused](Self::Refused) the producer. The individual name
+    /// server requests report their own stages.
     #[must_use]
     pub fn stage(&self) -> Stage {
-        Stage::Route
+        if let Self::Refused(failure) = self { failure.stage() } else { Stage::Route }
     }
 
-    /// Always [`Certainty::NotSent`]: without a route, nothing is sent to a broker.
+    /// [`Certainty::NotSent`], unless brokers have [refused](Self::Refused) the producer.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
-        Certainty::NotSent
+        if let Self::Refused(failure) = self { failure.certainty() } else { Certainty::NotSent }
     }
 
     /// The stable identifier of the failure, which `docs/errors.md` explains.
@@ -118,6 +124,7 @@ impl StartError {
         match self {
             Self::Route(error) => error.code_id(),
             Self::DeadlineExpired { .. } => "RMQ-C02",
+            Self::Refused(failure) => failure.code_id(),
             Self::Closed => "RMQ-C10",
         }
     }
@@ -151,13 +158,16 @@ impl Producer {
     /// has a [transaction checker](ProducerBuilder::transaction_checker), which brokers cannot reach before
     /// the first heartbeat. Calling it again looks up the routes that are still missing.
     ///
-    /// Name servers do not check credentials, so this method does not detect wrong ones. If a broker rejects
-    /// the credentials, the first heartbeat logs a warning, and sends to that broker fail immediately.
+    /// A producer with a checker also waits, within the same `timeout`, for the outcome of its first
+    /// heartbeats. Other producers contact only name servers, which do not check credentials. If a broker
+    /// rejects theirs, the first heartbeat logs a warning.
     ///
     /// # Errors
     ///
-    /// Fails for the first topic whose route is not found. Returns [`StartError::Closed`] if a
-    /// [`shutdown`](Self::shutdown) begins before or during the call.
+    /// Fails for the first topic whose route is not found. Returns [`StartError::Refused`] if the producer
+    /// has a checker and every broker of its topics refuses the heartbeat. A broker that is unreachable, slow
+    /// or busy has not refused it. Returns [`StartError::Closed`] if a [`shutdown`](Self::shutdown) begins
+    /// before or during the call.
     ///
     /// # Cancel safety
     ///
@@ -176,7 +186,7 @@ impl Producer {
             );
         }
         let found = tokio::select! {
-            found = self.look_up_topics() => found,
+            found = self.look_up_and_register() => found,
             () = self.0.member.stopped() => Err(StartError::Closed),
         };
         // The routes are of no use after a shutdown.
@@ -246,9 +256,9 @@ impl Producer {
     /// stores either all of them, in one queue, or none.
     ///
     /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use
-    /// [`send_batches`](Self::send_batches) for more. No message may have a delay, and all must have the same
-    /// sharding key or none. Brokers ignore the priority and lite topic properties in a batch, so the
-    /// producer logs a warning if they are set.
+    /// [`send_batches`](Self::send_batches) for more. All must have the same sharding key or none. No
+    /// message may have a delay, a priority, a lite topic or light message queues, because brokers would
+    /// ignore these. [`submit`](Self::submit) accepts such messages.
     ///
     /// # Errors
     ///
@@ -287,8 +297,9 @@ impl Producer {
     ///
     /// # Errors
     ///
-    /// Same as [`send`](Self::send). A message with a delay is rejected. If the outcome is unknown, the
-    /// broker may have stored the half message, and will then send a transaction check.
+    /// Same as [`send`](Self::send). A message with a delay, a lite topic or light message queues is
+    /// rejected. If the outcome is unknown, the broker may have stored the half message, and will then send a
+    /// transaction check.
     /// [`resolve_unknown`](Self::resolve_unknown) does not find half messages.
     ///
     /// # Cancel safety
@@ -375,6 +386,11 @@ impl Producer {
     /// unregisters the group, and closes the connections. Any send that is still in progress then fails with
     /// its own error.
     ///
+    /// Before it unregisters, it waits for the broker's checks of [unconfirmed
+    /// commits](Self::confirm_commits) from the last 15 minutes. That wait stops 500 ms before `bound`
+    /// expires, or a tenth of `bound` before if that is less. Behind Apache's proxy, a bound of 60 s covers a
+    /// check.
+    ///
     /// Later sends fail immediately with [`SendErrorKind::Closed`]. A second call returns the first call's
     /// report. If the second call's bound expires first, it aborts the remaining work and reports that. A
     /// shutdown exceeds its bound by at most half a second.
@@ -389,12 +405,12 @@ impl Producer {
     /// the shutdown.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
-        let ProducerState { client, member, shutdown, .. } = &*self.0;
+        let ProducerState { client, member, shutdown, transactions, .. } = &*self.0;
         if self.0.owns_client {
             client.shut_down(bound).await
         } else {
-            let report = client.shut_down_member(member, shutdown, bound).await;
-            let unconfirmed_commits = self.0.transactions.unconfirmed().map_or(0, |commits| commits.count);
+            let report = client.shut_down_member(member, transactions, shutdown, bound).await;
+            let unconfirmed_commits = transactions.unconfirmed().map_or(0, |commits| commits.count);
             ShutdownReport { unconfirmed_commits, ..report }.logged("producer", Some(member.group()))
         }
     }
@@ -413,8 +429,18 @@ impl Producer {
         self.0.client.transport.in_flight(most)
     }
 
-    async fn look_up_topics(&self) -> Result<(), StartError> {
-        let deadline = RequestDeadline::after(self.0.settings.timeout);
+    async fn look_up_and_register(&self) -> Result<(), StartError> {
+        let ProducerState { client, settings, topics, transactions, .. } = &*self.0;
+        let deadline = RequestDeadline::after(settings.timeout);
+        self.look_up_topics(deadline).await?;
+        if transactions.check.is_none() {
+            return Ok(());
+        }
+        let refusal = until(deadline.at(), client.registration.refusal(topics)).await.flatten();
+        refusal.map_or(Ok(()), |refusal| Err(StartError::Refused(refusal)))
+    }
+
+    async fn look_up_topics(&self, deadline: RequestDeadline) -> Result<(), StartError> {
         for topic in &self.0.topics {
             self.0.client.routes.publish(topic, deadline).await.map_err(|error| match error {
                 LookupError::Failed(error) => StartError::Route(error),

@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use rocketmq_transport::{Excerpt, Peer, RequestDeadline};
 use tokio::{
     sync::watch,
@@ -43,6 +44,7 @@ use self::{
 pub(crate) use self::{kept_topics::Purpose, other_members::OtherMembers, registrar::Registrar};
 use super::health::{HealthMonitor, ping_proxies};
 use crate::cluster::time_limit::MAX_SILENCE;
+use crate::error::operation::PeerFailure;
 use crate::runtime::{
     futures::{BoxFuture, boxed, join_all},
     sync::{Mutex, MutexGuard},
@@ -159,6 +161,22 @@ impl Registration {
                 .await;
         });
         join_all(waits).await;
+    }
+
+    /// Registers the client at the brokers of `topics`. Returns the first broker's refusal if all of them
+    /// refuse, and `None` as soon as one has any other outcome. Cancel safe.
+    pub(crate) async fn refusal(self: &Arc<Self>, topics: &[Arc<str>]) -> Option<PeerFailure> {
+        self.update();
+        let brokers = topics.iter().flat_map(|topic| self.registrar.routes.brokers(topic));
+        let brokers = BTreeMap::from_iter(brokers.map(|broker| (broker.peer, broker.name)));
+        let refusals = brokers.into_iter().map(|(peer, name)| async move {
+            let broker = self.handle(&peer).ok_or(())?;
+            let ticket = broker.take_ticket();
+            self.wake(&broker);
+            let refusal = broker.wait_for(|progress| progress.ended >= ticket).await.refusal;
+            refusal.map(|error| PeerFailure::broker_named(&name, peer, error)).ok_or(())
+        });
+        try_join_all(Vec::from_iter(refusals)).await.ok()?.into_iter().next()
     }
 
     /// Re-registers the reply connection with the brokers, because a reply has not arrived.

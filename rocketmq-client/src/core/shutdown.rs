@@ -37,9 +37,8 @@ pub struct ShutdownReport {
     pub unreturned: usize,
     /// The number of brokers that confirmed that the group, or all groups of the client, are unregistered.
     pub unregistered: usize,
-    /// The number of transaction commits that may not have taken effect.
-    /// [`Producer::confirm_commits`](crate::Producer::confirm_commits) waits for them before a shutdown, and
-    /// reports their ids.
+    /// The number of transaction commits that were still unconfirmed at the end, and so may not have taken
+    /// effect. [`Producer::confirm_commits`](crate::Producer::confirm_commits) reports their ids.
     pub unconfirmed_commits: usize,
     /// The result of closing the connections. All zero if they stay open for other producers.
     pub transport: CloseReport,
@@ -100,7 +99,7 @@ impl ClientConsumers {
     ) -> (JoinSet<ShutdownReport>, impl Future<Output = ()> + use<>) {
         let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         // Handlers are stopped early enough to return their messages.
-        let bound = bound - MAX_RETURN_TIME.min(bound / 10);
+        let bound = bound - reserve(bound);
         let reports = all.iter().map(|consumer| Arc::clone(consumer).drain(bound)).collect();
         let handlers: Vec<_> = all.iter().map(|consumer| consumer.processing().clone()).collect();
         (reports, async {
@@ -134,9 +133,13 @@ impl Shutdown {
     }
 }
 
-/// Closes `members` and waits until `deadline` for their operations in progress. Then stops those that are
-/// left.
-pub(super) async fn drain(members: &[ClientMember], deadline: RequestDeadline) -> ShutdownReport {
+/// Closes `members` and waits until `deadline` for their operations in progress. Then waits for
+/// `commits`, as long as that leaves time to unregister, and stops the operations that are left.
+pub(super) async fn drain(
+    members: &[ClientMember],
+    commits: impl Future<Output = ()>,
+    deadline: RequestDeadline,
+) -> ShutdownReport {
     members.iter().for_each(ClientMember::close);
     let in_progress = in_progress(members);
     let drained = async {
@@ -145,6 +148,7 @@ pub(super) async fn drain(members: &[ClientMember], deadline: RequestDeadline) -
         }
     };
     if until(deadline.at(), drained).await.is_some() {
+        until(deadline.at().map(|at| at - reserve(deadline.budget())), commits).await;
         members.iter().for_each(ClientMember::stop);
         return ShutdownReport { finished: in_progress, ..ShutdownReport::default() };
     }
@@ -167,9 +171,13 @@ fn in_progress(members: &[ClientMember]) -> usize {
     members.iter().map(ClientMember::in_progress).sum()
 }
 
-/// The most that a client's shutdown reserves from its bound for returning the messages of cancelled
-/// handlers.
-const MAX_RETURN_TIME: Duration = Duration::from_millis(500);
+/// The part of its `bound` that a shutdown keeps for its last requests: to return the messages of cancelled
+/// handlers, and to unregister.
+fn reserve(bound: Duration) -> Duration {
+    MAX_RESERVE.min(bound / 10)
+}
+
+const MAX_RESERVE: Duration = Duration::from_millis(500);
 /// How far a shutdown may overrun its deadline before it is cut short. It covers the final waits for the
 /// client's tasks ([`STOP_LIMIT`]) and then the transport's.
 const GRACE: Duration = Duration::from_millis(300);

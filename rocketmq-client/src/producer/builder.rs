@@ -262,8 +262,9 @@ impl ProducerBuilder {
 
     /// Sets the function that handles transaction checks, which a broker sends when a transaction stays
     /// undecided for some time. The function receives the half message and returns the transaction's state.
-    /// By default there is no checker, so other producers of the group have to decide. It is not called for a
-    /// transaction that this producer still holds open, or has recently committed or rolled back.
+    /// It is not called for a transaction that this producer still holds open, or has recently committed or
+    /// rolled back. By default there is no checker, and [`commit`](crate::Transaction::commit) waits until it
+    /// is confirmed.
     ///
     /// The broker may ask any producer of the group, so the transaction may belong to another process,
     /// running or not. **That process may still be writing to the database, so return `Unknown` if you find

@@ -3,11 +3,15 @@
 //! This module stores the half message and sends the decision. The broker's transaction checks are handled in
 //! `core/inbound/transaction_checks.rs`.
 
+mod error;
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline, Stage, StageClock, TransportError, TransportErrorKind};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
+pub use self::error::TransactionError;
 use super::{
     handle::Producer,
     outcome::{error::SendError, receipt::SendReceipt},
@@ -45,7 +49,7 @@ pub struct Transaction {
     /// The message, if it is recorded in a trace topic.
     traced: Option<Message>,
     /// Suppresses checks for this transaction until it is dropped.
-    _open: OpenTransaction,
+    open: OpenTransaction,
 }
 
 /// Stores the half message of a transaction.
@@ -61,20 +65,19 @@ pub(super) async fn begin(
     let receipt = send_half(producer, message, message_id, options).await?;
     let stored_by = receipt.attempts().last().expect("a send that succeeds has made an attempt");
     let peer = stored_by.peer().clone();
-    Ok(Transaction { producer: Arc::clone(producer), peer, traced, receipt, _open: open })
+    Ok(Transaction { producer: Arc::clone(producer), peer, traced, receipt, open })
 }
 
 impl Producer {
-    /// Waits up to `bound` until all of this producer's [commits](Transaction::commit) are confirmed. Call it
-    /// before a shutdown, unless other producers of the group have a transaction checker. [`Duration::ZERO`]
-    /// does not wait, and a shutdown interrupts the wait.
+    /// Waits up to `bound` until all of this producer's [commits](Transaction::commit) are confirmed.
+    /// [`Duration::ZERO`] does not wait. A shutdown waits for them too, but only counts those that are left.
+    /// The end of a shutdown interrupts this wait.
     ///
     /// A commit is usually confirmed by the time `commit` returns. Otherwise, and always behind Apache's
     /// proxy, it is confirmed once the broker has sent a transaction check and the producer's response has
     /// been accepted. With default settings, that takes up to a minute.
     ///
-    /// The proxy confirms only that it accepted the response to a check. It also applies a commit that
-    /// follows an ignored check, and such a commit stays unconfirmed.
+    /// The proxy confirms only that it accepted the response to a check.
     ///
     /// # Errors
     ///
@@ -116,25 +119,56 @@ impl Transaction {
 
     /// Asks the broker to deliver the message.
     ///
-    /// Waits for the response within the producer's `timeout`. Like a send, it redials during an outage and
-    /// follows a broker to a new address. Success means that the request was written.
+    /// **Without a [transaction checker](crate::ProducerBuilder::transaction_checker)**, no other producer
+    /// can answer the broker, so this returns `Ok` only once the commit is confirmed. A broker confirms it at
+    /// once. If the request is lost or refused, and always behind Apache's proxy, the commit takes effect at
+    /// the broker's next transaction check, typically 6 to 36 s after the transaction began.
     ///
-    /// **The decision is final from the first poll, even if this method fails.** If the broker has not
-    /// confirmed the commit, the producer resends it in response to the broker's transaction check. Behind
-    /// Apache's proxy, every commit takes effect this way, so the producer must keep running until then: see
-    /// [`Producer::confirm_commits`].
+    /// **With a checker**, this is the same as [`commit_without_waiting`](Self::commit_without_waiting),
+    /// because any producer of the group can answer the check.
+    ///
+    /// Like a send, it redials during an outage and follows a broker to a new address, within the producer's
+    /// `timeout`.
+    ///
+    /// **The decision is final from the first poll, even if this method fails.** The producer resends it in
+    /// response to the broker's check.
     ///
     /// # Errors
     ///
-    /// Fails if the request could not be written. [`TransportError::certainty`] says whether the broker may
-    /// have received it anyway. Do not undo the transaction's work: the message is delivered as soon as a
-    /// check reaches this producer, or another producer with a checker.
+    /// Fails with [`TransactionError::Transport`] if the request could not be written. Without a checker, it
+    /// fails with [`TransactionError::Unconfirmed`] if there is no confirmation after 90 s (or the producer's
+    /// `timeout`, if that is longer), or when a shutdown ends.
+    ///
+    /// Do not undo the transaction's work: the message is delivered as soon as a check reaches this producer,
+    /// or another producer with a checker.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future after its first poll leaves the commit unconfirmed, like an error. Dropping it
     /// earlier leaves the transaction undecided.
-    pub async fn commit(self) -> Result<(), TransportError> {
+    pub async fn commit(self) -> Result<(), TransactionError> {
+        match self.producer.transactions.check {
+            Some(_) => self.end(EndTransaction::COMMIT).await,
+            None => self.commit_until_confirmed().await,
+        }
+    }
+
+    /// Like [`commit`](Self::commit), but never waits for a transaction check. It waits for the response
+    /// within the producer's `timeout`, and success only means that the request was written.
+    ///
+    /// Use it to commit one transaction after another behind Apache's proxy. Unless the group has a checker,
+    /// **the message is lost if the program ends before the commit is confirmed**, so call
+    /// [`Producer::confirm_commits`] first.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`TransactionError::Transport`] if the request could not be written. The decision is final
+    /// all the same.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`commit`](Self::commit).
+    pub async fn commit_without_waiting(self) -> Result<(), TransactionError> {
         self.end(EndTransaction::COMMIT).await
     }
 
@@ -143,24 +177,59 @@ impl Transaction {
     ///
     /// # Errors
     ///
-    /// Same as [`commit`](Self::commit).
+    /// Same as [`commit_without_waiting`](Self::commit_without_waiting).
     ///
     /// # Cancel safety
     ///
     /// Same as [`commit`](Self::commit).
-    pub async fn rollback(self) -> Result<(), TransportError> {
+    pub async fn rollback(self) -> Result<(), TransactionError> {
         self.end(EndTransaction::ROLLBACK).await
     }
 
-    async fn end(self, decision: i32) -> Result<(), TransportError> {
-        let Self { producer, receipt, traced, .. } = &self;
+    /// Sends a decision, and leaves it to the broker's check if it has no effect.
+    async fn end(&self, decision: i32) -> Result<(), TransactionError> {
         // Makes a shutdown wait for this commit or rollback.
-        let _in_progress = producer.member.begin();
-        let topic = receipt.queue().topic();
+        let _in_progress = self.producer.member.begin();
+        let end = self.request(decision);
+        self.producer.transactions.remember(&end, None);
+        let written = self.send(&end, RequestDeadline::after(self.producer.settings.timeout)).await?;
+        self.trace(&written.peer, &end);
+        Ok(())
+    }
+
+    /// Sends a commit, and waits until its response or a check confirms it.
+    ///
+    /// This does not count as an operation in progress, which could use up a shutdown's whole bound. The
+    /// shutdown waits for it as an unconfirmed commit.
+    async fn commit_until_confirmed(&self) -> Result<(), TransactionError> {
+        let ProducerState { member, settings, transactions, .. } = &*self.producer;
+        let deadline = RequestDeadline::after(settings.timeout.max(CONFIRMATION_TIMEOUT));
+        let end = self.request(EndTransaction::COMMIT);
+        let confirmed = CancellationToken::new();
+        transactions.remember(&end, Some(confirmed.clone()));
+        // A slow broker's response is the only confirmation, since no check follows an applied commit.
+        let written = tokio::select! {
+            biased;
+            written = self.send(&end, deadline) => written,
+            () = confirmed.cancelled() => Ok(Written { peer: self.peer.clone(), failure: None }),
+        };
+        let Written { peer, failure } = written?;
+        self.trace(&peer, &end);
+        tokio::select! {
+            biased;
+            () = confirmed.cancelled() => Ok(()),
+            _ = until(deadline.at(), member.stopped()) => {
+                Err(TransactionError::Unconfirmed { message_id: self.receipt.message_id().into(), failure })
+            }
+        }
+    }
+
+    fn request(&self, decision: i32) -> EndTransaction<'_> {
+        let Self { producer, receipt, .. } = self;
         let namespace = producer.client.routes.namespace();
-        let end = EndTransaction {
+        EndTransaction {
             group: namespace.qualify(producer.member.group()),
-            topic: namespace.qualify(topic),
+            topic: namespace.qualify(receipt.queue().topic()),
             half_offset: receipt.queue_offset(),
             log_offset: log_offset(receipt.offset_message_id()),
             decision,
@@ -168,24 +237,28 @@ impl Transaction {
             message_id: receipt.message_id().into(),
             transaction_id: receipt.message_id().into(),
             broker: receipt.broker().into(),
-        };
-        producer.transactions.remember(&end);
-        let peer = &self.send(&end).await?;
-        if let (Some(trace), Some(message)) = (&producer.client.trace, traced) {
-            let keys = message.keys().iter().map(String::as_str).collect();
-            let group = producer.member.group();
-            let tag = message.tag();
-            trace.add(TransactionTrace { group, topic, tag, keys, broker: peer, end: &end });
         }
-        Ok(())
     }
 
-    /// Retries `end` until it is written and not refused, or the timeout expires. Returns the broker's
-    /// address.
+    fn trace(&self, broker: &Peer, end: &EndTransaction<'_>) {
+        if let (Some(trace), Some(message)) = (&self.producer.client.trace, &self.traced) {
+            let keys = message.keys().iter().map(String::as_str).collect();
+            let group = self.producer.member.group();
+            let topic = self.receipt.queue().topic();
+            trace.add(TransactionTrace { group, topic, tag: message.tag(), keys, broker, end });
+        }
+    }
+
+    /// Retries `end` until it is written and not refused, or the producer's timeout expires. Each request
+    /// waits for its response until `response_deadline`.
     ///
     /// A request that the broker may have applied is not retried, since a second commit would deliver the
     /// message twice.
-    async fn send(&self, end: &EndTransaction<'_>) -> Result<Peer, TransportError> {
+    async fn send(
+        &self,
+        end: &EndTransaction<'_>,
+        response_deadline: RequestDeadline,
+    ) -> Result<Written, TransportError> {
         let ProducerState { client, member, settings, transactions, .. } = &*self.producer;
         let topic = &Arc::from(self.receipt.queue().topic());
         let broker = self.receipt.broker();
@@ -207,16 +280,28 @@ impl Transaction {
             member.is_stopped() || (is_unreachable && settings.when_unreachable == WhenUnreachable::Fail)
         };
         let request = |peer| {
-            let mut options = call_options(deadline);
+            let mut options = call_options(response_deadline);
             options.clock = Some(*clock());
-            async move { transactions.send(&peer, end, options).await }
+            let answers_check = end.decision == EndTransaction::COMMIT
+                && self.open.is_checked_at(&peer)
+                && client.routes.cached_whole(topic).is_some_and(|route| route.is_from_proxy);
+            let answer = answers_check.then(|| EndTransaction { is_checked: true, ..end.clone() });
+            async move { transactions.send(&peer, answer.as_ref().unwrap_or(end), options).await }
         };
         let mut retry = BrokerRetry::new(&client.routes, topic, broker, peer, deadline).at_most_once();
-        if let Err(failure) = retry.run_unless(gives_up, request).await {
-            transactions.leave_to_check(retry.peer(), failure.error())?;
+        let failure = retry.run_unless(gives_up, request).await.err().map(|failure| failure.error().clone());
+        if let Some(failure) = &failure {
+            transactions.leave_to_check(retry.peer(), failure)?;
         }
-        Ok(retry.peer().clone())
+        Ok(Written { peer: retry.peer().clone(), failure })
     }
+}
+
+/// A decision whose request was written.
+struct Written {
+    peer: Peer,
+    /// The refusal, or why there was no response.
+    failure: Option<OperationError>,
 }
 
 impl fmt::Debug for Transaction {
@@ -230,3 +315,7 @@ impl fmt::Debug for Transaction {
 fn log_offset(offset_message_id: &str) -> i64 {
     offset_message_id.parse().map_or(0, |id: OffsetMessageId| id.log_offset)
 }
+
+/// How long a commit without a checker waits for its confirmation. By default, the first check comes after at
+/// most 66 s in version 4, and 36 s in version 5.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(90);

@@ -50,6 +50,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     }
     assert_stored(&cluster, ("root", "rootsecret"), "closed").await;
     assert_stored(&cluster, ("alice", "alicesecret"), "open").await;
+    assert_only_a_known_checker_starts(&cluster, ("alice", "alicesecret")).await;
     // The signature includes the fields for a namespace.
     let signer = AclSigner::new("root", "rootsecret").expect("neither is empty");
     let producer = started(producer(cluster.namesrv()).namespace_v2("tenant").signer(Arc::new(signer))).await;
@@ -160,6 +161,7 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
     let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), brokers, ..ClusterSpec::default() });
     assert_stored(&cluster, ("rootuser", "rootsecret"), "closed").await;
     assert_stored(&cluster, ("alice01", "alicesecret"), "open").await;
+    assert_only_a_known_checker_starts(&cluster, ("alice01", "alicesecret")).await;
     for (who, topic, remark) in [
         (Some(("alice01", "guess")), "open", "Check signature failed for accessKey=alice01"),
         (Some(("nobody01", "secret")), "open", "No acl config for nobody01"),
@@ -214,6 +216,19 @@ fn client_of(cluster: &Cluster, (name, secret): Credentials<'_>) -> Client {
     let signer = AclSigner::new(name, secret).expect("neither is empty");
     let client = Client::builder().namesrv(&cluster.namesrv().to_string()).signer(Arc::new(signer));
     client.build().expect("the settings are valid")
+}
+
+/// Starts a producer with a transaction checker, with the right secret and with a wrong one.
+async fn assert_only_a_known_checker_starts(cluster: &Cluster, (name, secret): Credentials<'_>) {
+    let start = async |secret| {
+        let producer =
+            client_of(cluster, (name, secret)).producer("checking").topics(["open"]).timeout(BUDGET);
+        let producer = producer.transaction_checker(async |_| TransactionState::Unknown);
+        producer.build().expect("the settings are valid").start().await
+    };
+    start(secret).await.unwrap_or_else(|error| panic!("{error}"));
+    let error = start("guess").await.expect_err("no broker can ask the checker");
+    assert!(error.to_string().contains("signature failed"), "{error}");
 }
 
 /// Creates a topic, which both brokers must refuse.

@@ -6,6 +6,7 @@ mod example;
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
+use futures_util::future::join_all;
 use rocketmq_client::{
     CompressionFormat, Duplicates, Message, Producer, ProducerBuilder, SendOptions, Transaction,
     TransactionState,
@@ -47,7 +48,7 @@ async fn commits_behind_the_proxy_are_delivered_without_a_checker() {
     for words in [1, 1_000] {
         let transaction = begin(&producer, message(words)).await;
         audit.sent([transaction.receipt().message_id()]);
-        transaction.commit().await.unwrap();
+        transaction.commit_without_waiting().await.unwrap();
     }
     assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().count, 2);
     producer.confirm_commits(RESTART).await.unwrap();
@@ -55,6 +56,46 @@ async fn commits_behind_the_proxy_are_delivered_without_a_checker() {
     let _consumer = pulling(pull_from_start(&client_at(proxy), topic, topic), &audit);
     audit.assert_complete(cluster).await;
     assert_eq!(audit.unexpected(), 0);
+}
+
+/// Commits three messages at once, and shuts down. Returns their audit.
+async fn commit_and_exit(producer: ProducerBuilder, message: Message, pause: Duration) -> Audit {
+    let (producer, audit) = (started(producer).await, Audit::new(message.topic()));
+    join_all([(); 3].map(async |()| {
+        let transaction = begin(&producer, message.clone()).await;
+        audit.sent([transaction.receipt().message_id()]);
+        sleep(pause).await;
+        transaction.commit().await.unwrap_or_else(|error| panic!("{error}"));
+    }))
+    .await;
+    let report = producer.shutdown(RESTART).await;
+    assert_eq!((report.unconfirmed_commits, report.unregistered), (0, 1), "{}", message.topic());
+    audit
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_commits_and_exits_behind_the_proxy_loses_nothing() {
+    let (cluster, proxy) = proxied();
+    let run = async |topic, has_checker| {
+        cluster.create_typed_topic(topic, 1, "TRANSACTION").expect("a running broker");
+        let mut producer = producer(proxy, topic);
+        if has_checker {
+            producer = producer.transaction_checker(async |_| TransactionState::Unknown);
+        }
+        let audit = commit_and_exit(producer, Message::new(topic, "apples"), Duration::ZERO).await;
+        assert_delivered(cluster, topic, &audit).await;
+    };
+    tokio::join!(run("exits", false), run("exits-with-checker", true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_exits_after_a_refused_commit_loses_nothing() {
+    let (cluster, topic) = (cluster_for_consumers(), "exits-refused");
+    cluster.create_topic(topic, 1).expect("a running broker");
+    // The broker refuses a commit after the immunity, which is at least 6 s.
+    let message = Message::new(topic, "apples").with_check_immunity(Duration::from_secs(6));
+    let audit = commit_and_exit(producer(cluster.namesrv(), topic), message, Duration::from_secs(7)).await;
+    assert_delivered(cluster, topic, &audit).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,5 +239,6 @@ async fn transactions_that_are_open_during_checks_are_delivered_behind_the_proxy
         transaction.commit().await.unwrap();
     }
     assert_eq!(*checked.borrow(), [last].into());
+    assert_eq!(producer.confirm_commits(BUDGET).await, Ok(()));
     assert_delivered(cluster, topic, &audit).await;
 }

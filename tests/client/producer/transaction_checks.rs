@@ -1,6 +1,7 @@
 //! Transaction checks: bursts, and checks for transactions that are already decided.
 
 use std::{
+    future::pending,
     net::SocketAddr,
     sync::{Arc, Mutex},
     time::Duration,
@@ -8,23 +9,28 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_client::{
-    EmbeddedBroker, FaultSite, Message, Producer, ProducerBuilder, SendOptions, Transaction, TransactionState,
+    Client, EmbeddedBroker, FaultSite, Message, Producer, ProducerBuilder, SendOptions, Transaction,
+    TransactionState,
 };
 use rocketmq_transport::{
-    ClientHandle, Code, Command, Connecting, Connector, DialOptions, Fields, Handler, Header, Peer, Request,
-    Response, ServerConfig, Stream, WriteReport, serve,
+    Certainty, ClientHandle, Code, Command, Connecting, Connector, DialOptions, Fields, Handler, Header,
+    Peer, Request, Response, ServerConfig, Stream, WriteReport, serve,
     test_support::{LogSink, steady_clock},
 };
-use tokio::{io::duplex, task::yield_now, time::sleep};
+use tokio::{
+    io::duplex,
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 use crate::{
     producer::transactions::wait_for,
     support::{
         group_brokers::status,
         group_network::logged,
-        network::{MS, ONE_BROKER, ROUTE, Stored, lock, message, seed_once},
+        network::{MS, Network, ONE_BROKER, ROUTE, Reply, STORED, Stored, answer, lock, message, seed_once},
         records::record,
-        values::SECOND,
+        values::{HOUR, SECOND},
     },
 };
 
@@ -32,6 +38,8 @@ const END_TRANSACTION: i32 = 37;
 const CHECK: Code = Code(39);
 const COMMIT: i32 = 8;
 const ROLLBACK: i32 = 12;
+/// The fields that a proxy adds to its own responses.
+const FROM_PROXY: Pairs<2> = Pairs([("MSG_REGION", ""), ("TRACE_ON", "false")]);
 
 /// A proxy at `a:1`. It reports success for every commit and rollback, but applies only responses to checks.
 #[derive(Clone, Debug, Default)]
@@ -76,14 +84,14 @@ impl Handler for Proxy {
 
     async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
         let (header, body): (Box<dyn Header>, _) = match request.code().0 {
-            ROUTE => (Box::new(()), ONE_BROKER.into()),
+            ROUTE => (Box::new(FROM_PROXY), ONE_BROKER.into()),
             END_TRANSACTION if self.refuses_ends => return Some(status(16, "no permission")),
             END_TRANSACTION => {
                 if request.field("fromTransactionCheck")? == "true" {
                     let decision = request.field("commitOrRollback")?.parse().ok()?;
                     lock(&self.answers).push((request.field("msgId")?.into_owned(), decision));
                 }
-                (Box::new(Pairs([("MSG_REGION", ""), ("TRACE_ON", "false")])), Bytes::new())
+                (Box::new(FROM_PROXY), Bytes::new())
             }
             _ => (Box::new(Stored), Bytes::new()),
         };
@@ -176,7 +184,7 @@ async fn checks_about_ended_transactions_are_answered_without_a_checker() {
     let proxy = Proxy::default();
     let producer = proxy.producer().build().unwrap();
     let (committed, transaction) = begin(&producer, message()).await;
-    transaction.commit().await.unwrap();
+    transaction.commit_without_waiting().await.unwrap();
     let (rolled_back, transaction) = begin(&producer, message()).await;
     transaction.rollback().await.unwrap();
     let (undecided, _) = begin(&producer, message()).await;
@@ -217,7 +225,7 @@ async fn a_commit_at_a_proxy_is_unconfirmed_until_its_check_and_is_reported_at_t
     let producer = proxy.producer().build().unwrap();
     for is_checked in [true, false] {
         let (id, transaction) = begin(&producer, message()).await;
-        transaction.commit().await.unwrap();
+        transaction.commit_without_waiting().await.unwrap();
         assert_eq!(producer.confirm_commits(SECOND).await.unwrap_err().message_ids, [&*id]);
         if is_checked {
             tokio::join!(producer.confirm_commits(Duration::MAX), proxy.check(&id, 0, b"apples")).0.unwrap();
@@ -249,6 +257,159 @@ async fn a_commit_after_the_immunity_time_is_refused_and_stays_unconfirmed() {
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build().unwrap();
     let (id, late) = begin(&producer, message().with_check_immunity(Duration::ZERO)).await;
     sleep(MS).await;
-    late.commit().await.unwrap();
+    late.commit_without_waiting().await.unwrap();
     assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().message_ids, [id]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_checker_a_commit_returns_when_its_own_check_is_answered() {
+    let proxy = Proxy::default();
+    let producer = proxy.producer().build().unwrap();
+    let ((first_id, first), (second_id, second)) =
+        (begin(&producer, message()).await, begin(&producer, message()).await);
+    let began = Instant::now();
+    let seconds =
+        async |transaction: Transaction| transaction.commit().await.map(|()| began.elapsed().as_secs());
+    let (first, second, ()) = tokio::join!(seconds(first), seconds(second), async {
+        for id in [second_id, first_id] {
+            sleep(30 * SECOND).await;
+            proxy.check(&id, 0, b"apples").await;
+        }
+    });
+    assert_eq!((first.unwrap(), second.unwrap()), (60, 30));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_checker_a_commit_that_stays_unconfirmed_fails_and_advises_one() {
+    for (refuses_ends, cause) in [(false, ""), (true, "no permission")] {
+        let producer = Proxy { refuses_ends, ..Proxy::default() }.producer().build().unwrap();
+        let ((id, transaction), began) = (begin(&producer, message()).await, Instant::now());
+        let error = transaction.commit().await.unwrap_err();
+        assert_eq!((error.certainty(), error.code_id()), (Certainty::Unknown, "RMQ-C21"));
+        assert!(
+            [&*id, "transaction_checker", cause].iter().all(|it| error.to_string().contains(it)),
+            "{error}"
+        );
+        assert_eq!(began.elapsed().as_secs(), 90);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_after_the_timeout_still_confirms_a_commit() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.peer("a:1", |request, _| match request.code().0 {
+        END_TRANSACTION => Reply::Stored(10 * SECOND, 0),
+        _ => STORED,
+    });
+    let producer = network.producer().build().unwrap();
+    begin(&producer, message()).await.1.commit().await.unwrap();
+    assert_eq!((producer.confirm_commits(Duration::ZERO).await, broker.count(END_TRANSACTION)), (Ok(()), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_stays_busy_gets_commits_only_until_the_timeout() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.peer("a:1", |request, _| match request.code().0 {
+        END_TRANSACTION => answer(2, "busy"),
+        _ => STORED,
+    });
+    let (producer, began) = (network.producer().build().unwrap(), Instant::now());
+    begin(&producer, message()).await.1.commit().await.unwrap_err();
+    assert!(broker.times(END_TRANSACTION).iter().all(|at| *at - began < 4 * SECOND));
+}
+
+/// The proxy applies a commit for 30 s after a check, and the broker then has no reason to check again.
+#[tokio::test(start_paused = true)]
+async fn a_commit_soon_after_an_ignored_check_needs_no_further_check() {
+    for (pause, is_confirmed) in [(20 * SECOND, true), (31 * SECOND, false)] {
+        let proxy = Proxy::default();
+        let producer = proxy.producer().build().unwrap();
+        let (id, transaction) = begin(&producer, message()).await;
+        proxy.check(&id, 0, b"apples").await;
+        sleep(pause).await;
+        assert_eq!(transaction.commit().await.is_ok(), is_confirmed, "{pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_shutdown_waits_for_unconfirmed_commits_and_keeps_time_to_unregister() {
+    for (is_of_client, is_checked) in [(true, true), (true, false), (false, true), (false, false)] {
+        let proxy = Proxy::default();
+        let client = Client::builder().namesrv("a:1").connector(Arc::new(proxy.clone())).build().unwrap();
+        let producer = client.producer("shop").transaction_checker(async |_| TransactionState::Unknown);
+        let producer = producer.build().unwrap();
+        let ((id, transaction), began) = (begin(&producer, message()).await, Instant::now());
+        transaction.commit().await.unwrap();
+        assert!(began.elapsed() < SECOND, "with a checker, a commit does not wait");
+        let shutdown = async {
+            let bound = 60 * SECOND;
+            let report =
+                if is_of_client { client.shutdown(bound).await } else { producer.shutdown(bound).await };
+            (report.unconfirmed_commits, report.unregistered, began.elapsed().as_secs())
+        };
+        let check = async {
+            sleep(36 * SECOND).await;
+            proxy.check(&id, 0, b"apples").await;
+            pending().await
+        };
+        let outcome = tokio::select! {
+            outcome = shutdown => outcome,
+            never = check, if is_checked => never,
+        };
+        assert_eq!(outcome, if is_checked { (0, 1, 36) } else { (1, 1, 59) });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_fails_a_waiting_commit_and_the_client_does_not_wait_for_it_again() {
+    let client = Client::builder().namesrv("a:1").connector(Arc::new(Proxy::default())).build().unwrap();
+    let producer = client.producer("shop").build().unwrap();
+    let ((_, transaction), began) = (begin(&producer, message()).await, Instant::now());
+    let (committed, report) = tokio::join!(biased; transaction.commit(), producer.shutdown(10 * SECOND));
+    assert_eq!((committed.unwrap_err().certainty(), report.unregistered), (Certainty::Unknown, 1));
+    assert_eq!((client.shutdown(HOUR).await.unconfirmed_commits, began.elapsed().as_secs()), (1, 9));
+}
+
+/// Another producer of the group may have answered the check.
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_waits_for_a_commit_only_while_a_broker_may_check_it() {
+    let producer = slow_checker(&Proxy::default()).await;
+    let began = Instant::now();
+    begin(&producer, message()).await.1.commit().await.unwrap();
+    sleep(600 * SECOND).await;
+    assert_eq!(
+        (producer.shutdown(Duration::MAX).await.unconfirmed_commits, began.elapsed().as_secs()),
+        (1, 900)
+    );
+}
+
+#[tokio::test]
+async fn a_producer_with_a_checker_fails_to_start_only_if_every_broker_refuses_it() {
+    steady_clock();
+    let (refusal, busy) = ("code=34,answer=16:no permission", "code=34,answer=2:busy");
+    for (faults, is_refused) in [
+        ([refusal, refusal], true),
+        ([refusal, "code=1,ignore"], false),
+        ([refusal, busy], false),
+        ([refusal, "code=34,ignore"], false),
+    ] {
+        let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await.unwrap();
+        for (index, fault) in faults.iter().enumerate() {
+            broker.set_faults(FaultSite::Broker(index), [fault.parse().unwrap()]).unwrap();
+        }
+        let timeout = if is_refused { 20 * SECOND } else { SECOND };
+        let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).topics(["orders"]);
+        let producer = producer.timeout(timeout);
+        producer.clone().build().unwrap().start().await.expect("it has no checker");
+        let producer = producer.transaction_checker(async |_| TransactionState::Commit).build().unwrap();
+        let started = producer.start().await;
+        assert_eq!(started.is_err(), is_refused, "{faults:?}");
+        if let Err(error) = started {
+            assert!(error.certainty() == Certainty::Refused && error.to_string().contains("no permission"));
+            broker.set_faults(FaultSite::EveryBroker, []).unwrap();
+            producer.start().await.expect("the operator has granted the permission");
+        }
+    }
 }

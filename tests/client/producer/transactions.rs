@@ -10,7 +10,7 @@ use std::{
 
 use rocketmq_client::{
     Delay, EmbeddedBroker, FaultSite, Message, MessageError, Producer, ProducerBuilder, SendErrorKind,
-    SendOptions, Transaction, TransactionState, WhenUnreachable, transport::Certainty,
+    SendOptions, Transaction, TransactionError, TransactionState, WhenUnreachable, transport::Certainty,
 };
 use rocketmq_transport::{PeerUsage, test_support::steady_clock};
 use tokio::time::{sleep, timeout};
@@ -117,7 +117,7 @@ async fn a_commit_that_was_not_written_is_an_error_and_says_so() {
     let producer = shop(&broker).timeout(Duration::from_secs(2)).build().unwrap();
     let transaction = begin(&producer, "late").await;
     stop(&broker, &producer).await;
-    let error = transaction.commit().await.unwrap_err();
+    let Err(TransactionError::Transport(error)) = transaction.commit().await else { panic!("not written") };
     assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
     assert!(error.elapsed() > Duration::from_millis(500), "it has dialled again: {error}");
     assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().count, 1);
@@ -147,6 +147,7 @@ async fn a_decision_that_was_not_written_answers_a_later_check() {
     let (dropped, kept) = (begin(&producer, "dropped").await, begin(&producer, "kept").await);
     stop(&broker, &producer).await;
     for error in [dropped.rollback().await.unwrap_err(), kept.commit().await.unwrap_err()] {
+        let TransactionError::Transport(error) = error else { panic!("{error}") };
         assert!(
             error.certainty() == Certainty::NotSent && error.elapsed() < Duration::from_secs(20),
             "{error}"

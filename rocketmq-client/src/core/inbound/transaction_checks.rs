@@ -4,7 +4,7 @@
 mod ended;
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     fmt,
     future::Future,
     pin::Pin,
@@ -14,9 +14,14 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_transport::{
-    Admission, CallOptions, Command, Excerpt, Peer, RequestDeadline, Stage, Transport, TransportError,
+    Admission, CallOptions, Command, Excerpt, Peer, PendingRequestOwner, RequestDeadline, Stage, Transport,
+    TransportError,
 };
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::{
+    sync::{Notify, Semaphore, SemaphorePermit},
+    time::{Instant, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
 
 use self::ended::EndedTransactions;
 pub use self::ended::UnconfirmedCommits;
@@ -79,6 +84,26 @@ pub(crate) struct OpenTransaction {
     message_id: Arc<str>,
 }
 
+/// The latest check that arrived for an open transaction.
+#[derive(Clone, Copy)]
+struct IgnoredCheck {
+    at: Instant,
+    connection: PendingRequestOwner,
+}
+
+impl OpenTransaction {
+    /// Whether `proxy` still holds an ignored check of this transaction. It takes the next decision as the
+    /// answer, and the broker then sends no further check.
+    pub(crate) fn is_checked_at(&self, proxy: &Peer) -> bool {
+        let ignored = self.checker.open().get(&self.message_id).copied().flatten();
+        // Another connection may lead to another proxy, or to a restarted one.
+        ignored.is_some_and(|check| {
+            check.at.elapsed() < PROXY_KEEPS_CHECK
+                && self.checker.transport.generation(proxy) == Some(check.connection)
+        })
+    }
+}
+
 impl Drop for OpenTransaction {
     fn drop(&mut self) {
         self.checker.open().remove(&self.message_id);
@@ -88,8 +113,8 @@ impl Drop for OpenTransaction {
 /// What one producer knows about its transactions.
 #[derive(Default)]
 pub(crate) struct Decisions {
-    /// The message id of each [`OpenTransaction`].
-    open: Mutex<HashSet<Arc<str>>>,
+    /// Each [`OpenTransaction`], by its message id.
+    open: Mutex<HashMap<Arc<str>, Option<IgnoredCheck>>>,
     ended: Mutex<EndedTransactions>,
     /// Notified when there may be fewer unconfirmed commits.
     changed: Notify,
@@ -128,6 +153,13 @@ impl TransactionCheckers {
         self.all().iter().filter_map(|checker| checker.unconfirmed()).map(|commits| commits.count).sum()
     }
 
+    /// Waits for [the last checks](TransactionChecker::last_checks) of all producers. Cancel safe.
+    pub(crate) async fn last_checks(&self) {
+        for checker in self.all() {
+            checker.last_checks().await;
+        }
+    }
+
     /// Decides the transaction for which `broker` asks with `request`, and sends the decision.
     pub(crate) async fn check(&self, broker: &Peer, request: &Command) {
         if let Err(error) = self.decide(broker, request).await {
@@ -142,7 +174,7 @@ impl TransactionCheckers {
         let header = CheckTransaction::with_real_topic(request).map_err(|error| error.to_string())?;
         // Check this before the decisions. A decision is recorded before its transaction stops being open, so
         // this order cannot miss both.
-        let is_open = self.all().iter().any(|checker| checker.open().contains(&*header.message_id));
+        let is_open = self.all().iter().any(|checker| checker.note_if_open(broker, &header.message_id));
         let remembered = self.all().into_iter().find_map(|checker| {
             let decision = checker.ended().decision(&header.message_id)?;
             Some((checker, decision))
@@ -216,14 +248,21 @@ impl TransactionChecker {
     /// Counts the transaction of this message as open until the result is dropped.
     pub(crate) fn begin(self: &Arc<Self>, message_id: &str) -> OpenTransaction {
         let message_id = Arc::<str>::from(message_id);
-        self.open().insert(Arc::clone(&message_id));
+        self.open().insert(Arc::clone(&message_id), None);
         OpenTransaction { checker: Arc::clone(self), message_id }
     }
 
+    /// Records a check from `broker` if its transaction is open. Returns whether it is.
+    fn note_if_open(&self, broker: &Peer, message_id: &str) -> bool {
+        let connection = self.transport.generation(broker);
+        let check = connection.map(|connection| IgnoredCheck { at: Instant::now(), connection });
+        self.open().get_mut(message_id).map(|latest| *latest = check).is_some()
+    }
+
     /// Remembers a transaction's decision. Checks are answered with it from now on, whether or not its
-    /// request reaches the broker.
-    pub(crate) fn remember(&self, end: &EndTransaction<'_>) {
-        let forgotten = self.ended().add(&end.message_id, end.decision);
+    /// request reaches the broker. `confirmed` is cancelled when a commit is confirmed.
+    pub(crate) fn remember(&self, end: &EndTransaction<'_>, confirmed: Option<CancellationToken>) {
+        let forgotten = self.ended().add(&end.message_id, end.decision, confirmed);
         if let Some(forgotten) = forgotten.filter(|count| count.is_power_of_two() && self.check.is_none()) {
             let group = &**self.member.group();
             tracing::warn!(
@@ -244,6 +283,21 @@ impl TransactionChecker {
                 return;
             }
             changed.await;
+        }
+    }
+
+    /// Waits while a broker's check may still confirm a commit, unless the producer is stopped. Cancel safe.
+    pub(crate) async fn last_checks(&self) {
+        loop {
+            let changed = self.decisions.changed.notified();
+            let last_check = self.ended().newest_unconfirmed().map(|decided_at| decided_at + CHECK_PERIOD);
+            let Some(last_check) = last_check.filter(|at| *at > Instant::now()) else { return };
+            tokio::select! {
+                biased;
+                () = self.member.stopped() => return,
+                () = changed => {}
+                () = sleep_until(last_check) => {}
+            }
         }
     }
 
@@ -287,7 +341,10 @@ impl TransactionChecker {
         }
         let accepted_by = operation::call(&self.transport, broker, end, Bytes::new(), options).await?;
         if accepted_by == AcceptedBy::Broker || end.is_checked {
-            self.ended().confirm(&end.message_id);
+            let waiter = self.ended().confirm(&end.message_id);
+            if let Some(waiter) = waiter {
+                waiter.cancel();
+            }
             self.decisions.changed.notify_waiters();
         }
         Ok(())
@@ -357,8 +414,7 @@ impl TransactionChecker {
         }
     }
 
-    fn open(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
-        // Every update is a single set operation, so a panic cannot leave the set inconsistent.
+    fn open(&self) -> MutexGuard<'_, HashMap<Arc<str>, Option<IgnoredCheck>>> {
         self.decisions.open.lock()
     }
 
@@ -395,5 +451,11 @@ impl fmt::Debug for TransactionCheckers {
 
 /// The timeout of a decision, as in the Java client. If it is lost, the broker asks again.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long brokers check a transaction by default: 15 times, once a minute in version 4. A commit that is
+/// still unconfirmed then has lost its response, or another producer has answered its check.
+const CHECK_PERIOD: Duration = Duration::from_secs(15 * 60);
+/// How long Apache's proxy keeps a check (`transactionDataExpireMillis`, 30 s), less time for the check and
+/// the decision to travel.
+const PROXY_KEEPS_CHECK: Duration = Duration::from_secs(25);
 /// The maximum total size of the bodies that a client's checkers hold at once.
 const MAX_CHECKED_BYTES: u32 = 32 << 20;

@@ -59,7 +59,7 @@ pub(super) struct RoundInput {
 }
 
 /// The task's progress. A ticket is served by the first round that starts after the ticket was taken.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RoundProgress {
     /// The latest ticket whose round has unregistered the groups that had ended, or has failed to.
     pub(super) unregistered: u64,
@@ -69,6 +69,8 @@ pub(super) struct RoundProgress {
     pub(super) ended: u64,
     /// The connection over which the broker passes replies on.
     pub(super) reply_connection: Option<PendingRequestOwner>,
+    /// The broker's response to the latest heartbeat, if it was a refusal that a retry would not change.
+    pub(super) refusal: Option<OperationError>,
 }
 
 impl BrokerHandle {
@@ -95,7 +97,7 @@ impl BrokerHandle {
 
     /// Waits until the progress `is_reached`. Cancel safe.
     pub(super) async fn wait_for(&self, is_reached: impl Fn(&RoundProgress) -> bool) -> RoundProgress {
-        *self.progress.subscribe().wait_for(is_reached).await.expect("the handle has the sender")
+        self.progress.subscribe().wait_for(is_reached).await.expect("the handle has the sender").clone()
     }
 
     fn begin_round(&self) -> RoundInput {
@@ -242,6 +244,8 @@ impl<'a> BrokerTask<'a> {
         if is_silent || self.registrar.routes.proxies().contains(peer) {
             self.health.request_probe(peer);
         }
+        let is_refusal = |error: &_| matches!(error, OperationError::Answer { .. }) && is_rejection(error);
+        self.handle.progress.send_modify(|progress| progress.refusal = registered.err().filter(is_refusal));
     }
 
     /// Records the result of a heartbeat, and plans the next one.

@@ -85,7 +85,9 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     }
     let run = ProduceRun::start(Arc::new(worker), concurrency.into(), printer);
     let code = run.until_done(&interrupt, snapshots, args.commit_wait).await;
-    client.shutdown(settings.budget.min(SHUTDOWN_TIMEOUT)).await;
+    // A shutdown would wait again for the commits that the run has given up on.
+    let has_given_up = producer.confirm_commits(Duration::ZERO).await.is_err();
+    client.shutdown(if has_given_up { Duration::ZERO } else { settings.budget.min(SHUTDOWN_TIMEOUT) }).await;
     if let Some(embedded) = embedded {
         embedded.close().await;
     }

@@ -7,6 +7,8 @@ use std::{
 };
 
 use rocketmq_transport::{Certainty, Stage};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::protocol::produce::end_transaction::EndTransaction;
 
@@ -79,15 +81,24 @@ pub(super) struct EndedTransactions {
 struct EndedEntry {
     number: u64,
     decision: i32,
+    decided_at: Instant,
+    /// Cancelled when the commit is confirmed, if a caller waits for that.
+    waiter: Option<CancellationToken>,
 }
 
 impl EndedTransactions {
     /// Adds a decision. If that displaces an unconfirmed commit, returns how many were displaced so far.
-    pub(super) fn add(&mut self, id: &str, decision: i32) -> Option<usize> {
+    pub(super) fn add(
+        &mut self,
+        id: &str,
+        decision: i32,
+        waiter: Option<CancellationToken>,
+    ) -> Option<usize> {
         let id = Arc::<str>::from(id);
         let number = self.next_number;
         self.next_number += 1;
-        self.decisions.insert(id.clone(), EndedEntry { number, decision });
+        self.decisions
+            .insert(id.clone(), EndedEntry { number, decision, decided_at: Instant::now(), waiter });
         if decision != EndTransaction::COMMIT {
             self.settle(number, id);
             return None;
@@ -106,13 +117,18 @@ impl EndedTransactions {
         Some(self.decisions.get(id)?.decision)
     }
 
-    /// Records that a commit has taken effect.
-    pub(super) fn confirm(&mut self, id: &str) {
-        if let Some(entry) = self.decisions.get(id)
-            && let Some((number, id)) = self.unconfirmed.remove_entry(&entry.number)
-        {
-            self.settle(number, id);
-        }
+    /// Records that a commit has taken effect. Returns its waiter, which the caller cancels outside the lock.
+    pub(super) fn confirm(&mut self, id: &str) -> Option<CancellationToken> {
+        let entry = self.decisions.get_mut(id)?;
+        let waiter = entry.waiter.take();
+        let (number, id) = self.unconfirmed.remove_entry(&entry.number)?;
+        self.settle(number, id);
+        waiter
+    }
+
+    /// When the newest unconfirmed commit was decided.
+    pub(super) fn newest_unconfirmed(&self) -> Option<Instant> {
+        Some(self.decisions.get(self.unconfirmed.last_key_value()?.1)?.decided_at)
     }
 
     /// Whether a check could still confirm a commit.
@@ -153,15 +169,15 @@ mod tests {
     fn only_unconfirmed_commits_displace_one_and_it_is_still_counted() {
         let mut ended = EndedTransactions::default();
         for id in 0..MAX_UNCONFIRMED - 1 {
-            assert_eq!(ended.add(&id.to_string(), EndTransaction::COMMIT), None);
+            assert_eq!(ended.add(&id.to_string(), EndTransaction::COMMIT, None), None);
         }
         for id in 0..MAX_SETTLED {
-            ended.add(&format!("r{id}"), EndTransaction::ROLLBACK);
-            ended.add(&format!("c{id}"), EndTransaction::COMMIT);
+            ended.add(&format!("r{id}"), EndTransaction::ROLLBACK, None);
+            ended.add(&format!("c{id}"), EndTransaction::COMMIT, None);
             ended.confirm(&format!("c{id}"));
         }
         assert_eq!((ended.decision("0"), ended.decision("c0")), (Some(EndTransaction::COMMIT), None));
-        assert_eq!(["a", "b"].map(|id| ended.add(id, EndTransaction::COMMIT)), [None, Some(1)]);
+        assert_eq!(["a", "b"].map(|id| ended.add(id, EndTransaction::COMMIT, None)), [None, Some(1)]);
         assert_eq!(ended.decisions.len(), MAX_UNCONFIRMED + MAX_SETTLED);
         let left = ended.unconfirmed().unwrap();
         assert_eq!((left.count, &*left.message_ids[0]), (MAX_UNCONFIRMED + 1, "1"));

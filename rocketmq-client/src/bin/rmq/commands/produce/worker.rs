@@ -131,7 +131,8 @@ impl Worker {
         let transaction = self.producer.begin_transaction(message, options).await?;
         let receipt = transaction.receipt().clone();
         let end = match end {
-            TransactionArg::Commit => transaction.commit().await,
+            // The run waits for all commits at its end.
+            TransactionArg::Commit => transaction.commit_without_waiting().await,
             TransactionArg::Rollback => transaction.rollback().await,
         };
         Ok(EndedTransaction { receipt, end })

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Attempt, OnewayReceipt, SendError, SendReceipt, SendStatus};
-use rocketmq_transport::{Certainty, ErrorChain, Stage, StageClock, TransportError};
+use rocketmq_client::{Attempt, OnewayReceipt, SendError, SendReceipt, SendStatus, TransactionError};
+use rocketmq_transport::{Certainty, ErrorChain, Stage, StageClock};
 use serde::{Serialize, Serializer};
 
 use crate::{
@@ -76,7 +76,7 @@ pub(crate) struct FailedSend {
 /// A transaction whose message is stored, and the result of the request that ends it.
 pub(crate) struct EndedTransaction {
     pub(crate) receipt: SendReceipt,
-    pub(crate) end: Result<(), TransportError>,
+    pub(crate) end: Result<(), TransactionError>,
 }
 
 /// One attempt at one broker.
@@ -198,7 +198,7 @@ impl From<&OnewayReceipt> for WrittenSend {
 
 impl FailedSend {
     /// The failure of a transaction whose message is stored and not decided.
-    fn undecided(receipt: &SendReceipt, error: &TransportError) -> Self {
+    fn undecided(receipt: &SendReceipt, error: &TransactionError) -> Self {
         Self {
             msg_id: Some(receipt.message_id().to_owned()),
             code_id: error.code_id(),
