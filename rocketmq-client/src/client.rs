@@ -390,6 +390,20 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets how long [sharding keys](crate::Message::with_sharding_key) keep their queues while a broker is
+    /// absent from a topic's route, as it is during a restart. Default 10 minutes. With zero, keys move at
+    /// once, as in the Java client, which breaks their order.
+    ///
+    /// Meanwhile, sends with that broker's keys wait for it, and fail at their timeout with
+    /// [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). The time counts from the first
+    /// route without the broker. At the first lookup after it, the broker counts as removed and the keys
+    /// move. They move at once if the route gains a broker, a queue count changes, or the broker is listed
+    /// without write permission.
+    pub const fn key_hold(mut self, time: Duration) -> Self {
+        self.0.key_hold = time;
+        self
+    }
+
     /// Propagates the OpenTelemetry trace context from each send to the handler that processes the message.
     /// Default: off.
     ///

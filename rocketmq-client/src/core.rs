@@ -105,6 +105,7 @@ impl ClientCore {
         let namespace = settings.checked_namespace()?;
         let identity = settings.checked_identity()?;
         let max_reads = settings.max_reads_per_broker;
+        let key_hold = settings.key_hold;
         let trace_topic = settings.checked_trace_topic()?;
         let propagation = settings.propagation;
         let may_read_broker_settings = settings.signer.is_none() || settings.has_tls();
@@ -116,7 +117,7 @@ impl ClientCore {
         let tasks = BackgroundTasks::new(transport.clone());
         let log = FailureLogger::new(transport.clone(), addresses.clone(), tasks.clone());
         let servers = NameServers::new(transport.clone(), name_servers);
-        let routes = Routes::new(servers, addresses, namespace, tasks.clone(), log.clone());
+        let routes = Routes::new(servers, addresses, namespace, key_hold, tasks.clone(), log.clone());
         let trace = trace_topic.map(|topic| {
             let transport = transport.clone();
             let keys = UniqueKeys::at(identity.address);

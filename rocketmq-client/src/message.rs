@@ -206,8 +206,9 @@ impl Message {
     /// stored in any order.
     ///
     /// By [default](crate::ProducerBuilder::queue_selector), the queue is the one that Java's
-    /// `SelectMessageQueueByHash` selects. A key may map to a different queue after the number of queues or
-    /// brokers changes. A message with a key never fails over to another broker.
+    /// `SelectMessageQueueByHash` selects. A message with a key never fails over to another broker, and keys
+    /// [keep their queues](crate::ClientBuilder::key_hold) while a broker restarts. A key may map to a
+    /// different queue after an operator changes the number of queues or brokers.
     ///
     /// Apache's proxy requires a key for [`Fifo`](crate::TopicMessageType::Fifo) topics. For
     /// [`Normal`](crate::TopicMessageType::Normal) topics behind the proxy, the key still selects the queue,

@@ -1,5 +1,6 @@
 //! Proxies, replicas, static topics, and servers that fail or move.
 
+mod absent;
 mod failing;
 #[cfg(feature = "slow")]
 pub(crate) mod failover;

@@ -188,7 +188,7 @@ const INCIDENTS: &[Incident] = &[
         ..HEALTHY
     },
     Incident {
-        name: "a name server lists one of two brokers",
+        name: "a name server lists one of two brokers, and keys are not held",
         plant: || run(sending::unlist_one_broker(Some("customer-17"))),
         first: Some(("name-server", "sharding_keys_moved")),
         says: &["their order may be broken", "at b: 1 warning"],

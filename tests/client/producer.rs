@@ -1,10 +1,13 @@
 //! Sends, batches, transactions and requests.
 
+mod absent_brokers;
 mod attempts;
 mod auto_batch;
 mod back_pressure;
 mod batches;
 mod compression;
+mod denied_sends;
+mod durability;
 mod evidence;
 mod failure_log;
 mod guarantees;

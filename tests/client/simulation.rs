@@ -5,6 +5,7 @@
 mod schedules {
     pub(crate) mod delivery_schedules;
     mod figures;
+    mod key_schedules;
     mod overload_schedules;
     mod pipeline_schedules;
 }

@@ -53,9 +53,9 @@ pub(crate) const RESPONSES: [ResponseRow; 7] = [
     },
     ResponseRow {
         codes: "16 otherwise; 1 with a remark of [access control](reference/acl.md#when-a-broker-refuses) (4.x, proxy)",
-        meaning: "the sender is not authorised",
+        meaning: "the sender is not authorised at this broker",
         certainty: Refused,
-        next: Stop("no broker accepts the message"),
+        next: Another,
         samples: &[
             (16, ""),
             (16, "no permission"),

@@ -2,6 +2,7 @@
 
 pub(crate) mod address_check;
 pub(crate) mod dropped;
+pub(crate) mod durability;
 pub(crate) mod latency;
 pub(crate) mod read_limits;
 pub(crate) mod response_time;

@@ -9,6 +9,8 @@
 mod cache;
 mod error;
 mod find;
+mod key_hold;
+mod key_layout;
 mod lookup;
 mod moved_keys;
 mod name_servers;
@@ -24,6 +26,8 @@ mod whole;
 pub(crate) use self::{
     cache::{Routes, StaleRoute},
     error::{FailureList, LookupError},
+    key_hold::DEFAULT_KEY_HOLD,
+    key_layout::KeyLayout,
     name_servers::NameServers,
     publish::{PublishBroker, PublishRoute},
     topic::MAX_REFRESH,

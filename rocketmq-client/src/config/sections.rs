@@ -72,6 +72,9 @@ pub struct ClientConfig {
     /// The topic for message traces. See [`ClientBuilder::trace_topic`].
     #[serde(deserialize_with = "values::trace_topic")]
     pub trace_topic: Option<String>,
+    /// How long sharding keys keep their queues while a broker is absent. See [`ClientBuilder::key_hold`].
+    #[serde(deserialize_with = "values::duration")]
+    pub key_hold: Option<Duration>,
     /// The maximum number of in-flight offset reads per broker. See [`ClientBuilder::max_reads_per_broker`].
     pub max_reads_per_broker: Option<NonZeroUsize>,
     /// A table with the limits and timeouts of connections; it replaces the builder's whole
@@ -99,6 +102,7 @@ impl ClientBuilder {
         #[cfg(feature = "tls-no-provider")]
         let builder = set(builder, config.tls.clone(), Self::tls);
         let builder = set(builder, config.trace_topic.as_deref(), Self::trace_topic);
+        let builder = set(builder, config.key_hold, Self::key_hold);
         let builder = set(builder, config.max_reads_per_broker, Self::max_reads_per_broker);
         set(builder, config.transport.clone(), Self::transport)
     }
@@ -129,6 +133,9 @@ pub struct ProducerConfig {
     /// `allow` or `forbid` a retry after an unknown outcome. See [`ProducerBuilder::duplicates`].
     #[serde(deserialize_with = "values::text")]
     pub duplicates: Option<Duplicates>,
+    /// Whether a send succeeds although its broker has not flushed or replicated the message. See
+    /// [`ProducerBuilder::accept_not_durable`].
+    pub accept_not_durable: Option<bool>,
     /// `wait` or `fail` if no broker accepts connections. See [`ProducerBuilder::when_unreachable`].
     #[serde(deserialize_with = "values::text")]
     pub when_unreachable: Option<WhenUnreachable>,
@@ -172,6 +179,7 @@ impl ProducerBuilder {
         let builder = set(builder, config.attempts, Self::attempts);
         let builder = set(builder, config.attempt_timeout, Self::attempt_timeout);
         let builder = set(builder, config.duplicates, Self::duplicates);
+        let builder = set(builder, config.accept_not_durable, Self::accept_not_durable);
         let builder = set(builder, config.when_unreachable, Self::when_unreachable);
         let builder = set(builder, config.max_message_size, Self::max_message_size);
         let builder = set(builder, config.max_in_flight, Self::max_in_flight);

@@ -1,6 +1,6 @@
 //! The settings of a client.
 
-use std::{num::NonZeroUsize, sync::Arc};
+use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
 #[cfg(any(feature = "http-discovery", feature = "tls-no-provider"))]
 use rocketmq_transport::TcpConnector;
@@ -14,7 +14,10 @@ use super::{inbound::BrokerRequests, namespace_fields::NamespaceFields};
 use crate::cluster::name_servers::list::{FetchedList, ListUrl};
 use crate::{
     address::{AddressMapError, AddressTranslation, identity::Identity},
-    cluster::name_servers::list::{self, NameServerList, NameServerPeers},
+    cluster::{
+        name_servers::list::{self, NameServerList, NameServerPeers},
+        routes::DEFAULT_KEY_HOLD,
+    },
     error::build::BuildError,
     message::{namespace::Namespace, validate},
     observe::Propagation,
@@ -41,6 +44,7 @@ pub(crate) struct ClientSettings {
     pub(crate) propagation: Propagation,
     pub(crate) runtime: Option<Handle>,
     pub(crate) max_reads_per_broker: NonZeroUsize,
+    pub(crate) key_hold: Duration,
 }
 
 /// Where the addresses of the name servers are from.
@@ -69,6 +73,7 @@ impl Default for ClientSettings {
             propagation: Propagation::default(),
             runtime: None,
             max_reads_per_broker: const { NonZeroUsize::new(8).expect("not zero") },
+            key_hold: DEFAULT_KEY_HOLD,
         }
     }
 }

@@ -11,7 +11,7 @@ pub struct CodeText {
 }
 
 /// All codes in order.
-pub const CODES: [CodeText; 39] = [
+pub const CODES: [CodeText; 42] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -321,5 +321,29 @@ pub const CODES: [CodeText; 39] = [
         developer: "No action is needed. Unless this attempt is `NotSent`, consumers may receive the \
                     message twice, with the same id.",
         operator: "The earlier attempt's broker was slow. Check its load if this recurs.",
+    },
+    CodeText {
+        code: "RMQ-C27",
+        meaning: "The message's sharding key belongs to a broker that is absent from the route. The message \
+                  was not sent, because it would lose its order at another broker.",
+        developer: "Send the message again before later ones with its key. A longer `timeout` covers a \
+                    restart.",
+        operator: "Start the broker that the error names. If it is gone for good, its keys move when \
+                   `key_hold` has passed, or when you remove it from the topic's order configuration.",
+    },
+    CodeText {
+        code: "RMQ-C28",
+        meaning: "The master has the message, but has not replicated it or flushed it to disk. The message \
+                  is lost if that master fails.",
+        developer: "Send the message again, which can make a duplicate. Set `accept_not_durable` if one \
+                    copy is enough.",
+        operator: "Start or repair the broker's replica, or check its disk.",
+    },
+    CodeText {
+        code: "RMQ-C29",
+        meaning: "The only broker that could take the message does not replicate or flush messages at the \
+                  moment. The message was not sent.",
+        developer: "Send the message again later. Set `accept_not_durable` if one copy is enough.",
+        operator: "Start or repair the replica of the broker that the error names, or check its disk.",
     },
 ];

@@ -573,17 +573,24 @@ pub const EVENTS: &[Event] = &[
     // Producers.
     Event { name: UNHEALTHY, title: "a broker is unhealthy", party: AnyOf(&[Broker, Network]), next: DOCTOR },
     Event {
+        name: "broker_denies_sends",
+        title: "a broker denies sends that another broker accepts",
+        party: Broker,
+        next: "Give the user the same secret and permissions at that broker as at the others. Until then, \
+               one-way messages to it are lost, and sends that are bound to its queues fail.",
+    },
+    Event {
         name: "broker_not_replicating",
         title: "a broker stores messages without replicating them",
         party: AnyOf(&[Broker, Network]),
-        next: "Start or repair its replica: until then, new messages are lost with the master. `rmq doctor \
-               --topic TOPIC` checks both.",
+        next: "Start or repair its replica: until then, sends that cannot use another broker fail. `rmq \
+               doctor --topic TOPIC` checks both.",
     },
     Event {
         name: "broker_not_flushing",
         title: "a broker stores messages without flushing them in time",
         party: Broker,
-        next: "Check that broker's disk: its most recent messages will be lost if its host fails.",
+        next: "Check that broker's disk: until it is faster, sends that cannot use another broker fail.",
     },
     Event {
         name: "sharding_keys_moved",

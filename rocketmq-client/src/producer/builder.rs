@@ -51,6 +51,7 @@ pub struct ProducerBuilder {
     timeout: Duration,
     attempts: Option<u32>,
     duplicates: Duplicates,
+    accepts_not_durable: bool,
     when_unreachable: WhenUnreachable,
     attempt_timeout: Duration,
     max_message_size: usize,
@@ -95,6 +96,7 @@ impl ProducerBuilder {
             timeout: Duration::from_secs(3),
             attempts: None,
             duplicates: Duplicates::Allow,
+            accepts_not_durable: false,
             when_unreachable: WhenUnreachable::Wait,
             attempt_timeout: Duration::MAX,
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
@@ -149,6 +151,21 @@ impl ProducerBuilder {
         self
     }
 
+    /// Sets whether a send succeeds if its broker has stored the message, but reports that it has not flushed
+    /// or replicated it as configured. Default `false`. With `true`, the producer behaves like Java's, and
+    /// only [`SendReceipt::status`](crate::SendReceipt::status) shows that the message would be lost with
+    /// that broker.
+    ///
+    /// By default, such an attempt fails with [`NotDurable`](crate::SendErrorKind::NotDurable), and the send
+    /// is retried at another broker if it may be. New sends avoid the broker. Those that cannot, wait for it
+    /// and fail with [`AwaitingDurability`](crate::SendErrorKind::AwaitingDurability), except for one at a
+    /// time that finds out whether it has recovered. Requests and replies always accept such a response.
+    #[doc(alias("retryAnotherBrokerWhenNotStoreOK"))]
+    pub const fn accept_not_durable(mut self, accepts: bool) -> Self {
+        self.accepts_not_durable = accepts;
+        self
+    }
+
     /// Sets how long an attempt may run before it is hedged, that is, before the producer also sends the
     /// message to another broker. Default [`Duration::MAX`]. The effective value is at most two thirds of the
     /// send's remaining time.
@@ -199,8 +216,9 @@ impl ProducerBuilder {
     ///
     /// The function receives the key and the topic's writable queues, and returns an index into that list.
     /// The list is never empty and is sorted as in Java: by broker name and then by queue id, unless the
-    /// topic has a fixed queue order. For a static topic, the list contains all queue ids, and the broker
-    /// names are meaningless.
+    /// topic has a fixed queue order. It includes the queues of an absent broker during the
+    /// [`key_hold`](Self::key_hold). For a static topic, the list contains all queue ids, and the broker names
+    /// are meaningless.
     ///
     /// The function can be called several times for a message, or once for a batch. It should not block, and
     /// should return the same index for the same arguments. It is not called for a message without a key, or
@@ -442,6 +460,7 @@ impl ProducerBuilder {
             timeout: self.timeout,
             attempts: self.attempts,
             duplicates: self.duplicates,
+            accepts_not_durable: self.accepts_not_durable,
             when_unreachable: self.when_unreachable,
             attempt_timeout: self.attempt_timeout,
             max_message_size: self.max_message_size,
@@ -548,6 +567,12 @@ impl ProducerBuilder {
     #[cfg(feature = "tls-no-provider")]
     pub fn tls(self, tls: TlsConfig) -> Self {
         self.set_client("tls", |client| client.tls = Some(tls))
+    }
+
+    /// Sets how long sharding keys keep their queues while a broker is absent, as
+    /// [`ClientBuilder::key_hold`](crate::ClientBuilder::key_hold) does.
+    pub fn key_hold(self, time: Duration) -> Self {
+        self.set_client("key_hold", |client| client.key_hold = time)
     }
 
     /// Writes a trace record for each message to `topic`, as

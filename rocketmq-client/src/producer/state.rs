@@ -64,6 +64,7 @@ pub(super) struct SendSettings {
     /// `None` unless the application has set it.
     pub(super) attempts: Option<u32>,
     pub(super) duplicates: Duplicates,
+    pub(super) accepts_not_durable: bool,
     pub(super) when_unreachable: WhenUnreachable,
     pub(super) attempt_timeout: Duration,
     pub(super) max_message_size: usize,

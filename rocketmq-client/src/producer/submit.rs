@@ -306,8 +306,8 @@ impl<'p> Submission<'p> {
         let joined = match &queue {
             None => batcher.join_unordered(entry, joining, places),
             Some(queue) => {
-                if producer.client.brokers.is_unreachable(route, queue, now) {
-                    // Do not let an unreachable broker fill the link window that all brokers share.
+                if producer.client.brokers.is_stalled(route, queue, now) {
+                    // Do not let a stalled broker fill the link window that all brokers share.
                     entry.charge = 0;
                 }
                 batcher.join_ordered(queue, entry, joining, places)

@@ -16,7 +16,7 @@ use super::{
     handle::Producer,
     outcome::{error::SendError, receipt::SendReceipt},
     policy::{options::SendOptions, retry::WhenUnreachable},
-    send::single::send_half,
+    send::{half::end_request, single::send_half},
     state::ProducerState,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
         trace::TransactionTrace,
     },
     error::operation::OperationError,
-    message::{Message, OffsetMessageId},
+    message::Message,
     protocol::produce::end_transaction::EndTransaction,
     runtime::{sync::Mutex, time::until},
 };
@@ -225,19 +225,7 @@ impl Transaction {
     }
 
     fn request(&self, decision: i32) -> EndTransaction<'_> {
-        let Self { producer, receipt, .. } = self;
-        let namespace = producer.client.routes.namespace();
-        EndTransaction {
-            group: namespace.qualify(producer.member.group()),
-            topic: namespace.qualify(receipt.queue().topic()),
-            half_offset: receipt.queue_offset(),
-            log_offset: log_offset(receipt.offset_message_id()),
-            decision,
-            is_checked: false,
-            message_id: receipt.message_id().into(),
-            transaction_id: receipt.message_id().into(),
-            broker: receipt.broker().into(),
-        }
+        end_request(&self.producer, self.receipt.location(), self.receipt.message_id(), decision)
     }
 
     fn trace(&self, broker: &Peer, end: &EndTransaction<'_>) {
@@ -308,12 +296,6 @@ impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transaction").field("receipt", &self.receipt).finish_non_exhaustive()
     }
-}
-
-/// Extracts the position in the broker's log from an offset message id. Returns 0 for a malformed id: the
-/// broker then rejects the decision and sends a transaction check instead.
-fn log_offset(offset_message_id: &str) -> i64 {
-    offset_message_id.parse().map_or(0, |id: OffsetMessageId| id.log_offset)
 }
 
 /// How long a commit without a checker waits for its confirmation. By default, the first check comes after at

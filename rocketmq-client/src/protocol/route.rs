@@ -118,6 +118,11 @@ impl TopicRoute {
         self.queue_datas.iter().any(|queues| queues.broker_name == broker)
     }
 
+    /// The topic's fixed order of queues, if the name server has one.
+    pub(crate) fn order(&self) -> Option<&str> {
+        self.order_topic_conf.as_deref().filter(|order| !order.trim().is_empty())
+    }
+
     /// The addresses that are listed for more than one broker.
     pub(crate) fn shared_addresses(&self) -> impl Iterator<Item = &str> {
         let mut names = BTreeMap::new();

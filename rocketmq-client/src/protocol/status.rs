@@ -71,6 +71,13 @@ pub(crate) fn is_access_refusal(remark: &str) -> bool {
         .any(|text| remark.contains(text))
 }
 
+/// Whether a status means that the sender lacks a right at this broker. Each broker keeps its own users and
+/// permissions.
+pub(crate) fn is_denial(code: Code, remark: &str) -> bool {
+    StatusClass::of(code, remark) == StatusClass::Rejected
+        && (code == code::NO_PERMISSION || is_access_refusal(remark))
+}
+
 /// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has
 /// too many requests in flight (`NettyRemotingClient`, `NettyRemotingAbstract`). A broker's own exceptions
 /// begin with the name of their class.

@@ -45,7 +45,7 @@ const JSON_CASES: &[Case] = &[
     ("unconfirmed", "produce -t t --transaction commit --commit-wait 0 --timeout 5s", Embedded("code=37,answer=2:busy")),
     ("stored", "produce -t t --delay 600", Embedded("")),
     ("retried", "produce -t t", Embedded("code=310,times=2,answer=2:busy")),
-    ("unreplicated", "produce -t unreplicated", Unreplicated),
+    ("unreplicated", "produce -t unreplicated --accept-not-durable", Unreplicated),
     ("written", "produce -t t --oneway", Embedded("")),
     ("submitted", "produce -t t --sharding-key k", Embedded("")),
     ("logged", "produce -t t --attempts 1 --log-format json", Embedded("code=310,answer=16:no")),

@@ -49,6 +49,9 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
         call_as("root", broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
     }
     assert_stored(&cluster, ("root", "rootsecret"), "closed").await;
+    let newcomer = r#"{"username":"newcomer","password":"newsecret","userType":"Super"}"#;
+    call_as("root", cluster.brokers()[0], CREATE_USER, ("username", "newcomer"), newcomer).await;
+    assert_sends_reach_the_broker_with_the_user(&cluster).await;
     assert_stored(&cluster, ("alice", "alicesecret"), "open").await;
     assert_only_a_known_checker_starts(&cluster, ("alice", "alicesecret")).await;
     // The signature includes the fields for a namespace.
@@ -157,9 +160,12 @@ async fn assert_members_of_version_five(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn version_four_refuses_unauthorised_sends_at_once() {
-    let brokers = with_access_control(version_four);
+    let mut brokers = with_access_control(version_four);
+    let newcomer = "  - accessKey: newcomer\n    secretKey: newsecret\n    admin: true\n";
+    brokers[0] = brokers[0].clone().with_file("conf/plain_acl.yml", [ACCOUNTS, newcomer].concat());
     let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), brokers, ..ClusterSpec::default() });
     assert_stored(&cluster, ("rootuser", "rootsecret"), "closed").await;
+    assert_sends_reach_the_broker_with_the_user(&cluster).await;
     assert_stored(&cluster, ("alice01", "alicesecret"), "open").await;
     assert_only_a_known_checker_starts(&cluster, ("alice01", "alicesecret")).await;
     for (who, topic, remark) in [
@@ -253,7 +259,21 @@ async fn assert_stored(cluster: &Cluster, who: Credentials<'_>, topic: &str) {
     assert_eq!(brokers, ["broker-a", "broker-b"]);
 }
 
-/// Sends a message, which the first broker must refuse. There must not be a second attempt.
+/// Only broker-a knows the user.
+async fn assert_sends_reach_the_broker_with_the_user(cluster: &Cluster) {
+    cluster.wait_for_route("closed", |_| true).unwrap_or_else(|error| panic!("{error}"));
+    let producer = producer_of(cluster, Some(("newcomer", "newsecret"))).await;
+    let mut refusals = 0;
+    for _ in 0..16 {
+        let receipt =
+            producer.send(Message::new("closed", "body")).await.unwrap_or_else(|error| panic!("{error}"));
+        assert_eq!(receipt.broker(), "broker-a");
+        refusals += receipt.attempts().len() - 1;
+    }
+    assert!(refusals > 0, "some sends begin at broker-b");
+}
+
+/// Sends a message, which each broker must refuse once.
 async fn assert_refused(
     cluster: &Cluster,
     who: Option<Credentials<'_>>,
@@ -265,7 +285,8 @@ async fn assert_refused(
     let error = producer.send(message).await.expect_err(text);
     let SendErrorKind::Answer { code, remark } = error.kind() else { panic!("{error}") };
     assert!(code.0 == status && remark.starts_with(text), "{error}");
-    let [attempt] = error.attempts() else { panic!("{error}") };
+    let [first, attempt] = error.attempts() else { panic!("{error}") };
+    assert_ne!(first.broker(), attempt.broker());
     assert_eq!((error.certainty(), attempt.certainty()), (Certainty::Refused, Some(Certainty::Refused)));
     let (_, secret) = who.unwrap_or(("", "no secret"));
     assert!(!format!("{error} {error:?} {error:#?}").contains(secret));

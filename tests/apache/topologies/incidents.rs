@@ -3,6 +3,7 @@
 
 use std::{num::NonZeroUsize, time::Duration};
 
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 use rocketmq_client::{
     ConsumerLoad, GroupConsumer, HandlerError, Message, MessageFilter, MessageQueue, QueuePosition,
@@ -11,6 +12,9 @@ use rocketmq_client::{
 use rocketmq_tests::{
     apache::{BrokerSpec, Cluster, ClusterSpec, Member},
     log_text::{LogText, explain_json},
+};
+use rocketmq_transport::{
+    CallOptions, Code, Fields, Header, Request, RequestDeadline, Transport, TransportConfig,
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -42,12 +46,15 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     log_of_sends(&cluster).await;
 
     configure(&cluster, "brokerRole=SLAVE");
-    assert_first(&log_of_sends(&cluster).await, "a broker is unhealthy", refusal);
+    assert_first(&log_of_sends(&cluster).await, "broker_unhealthy", refusal);
 
     configure(&cluster, "brokerRole=SYNC_MASTER\ntotalReplicas=2\ninSyncReplicas=2\nslaveTimeout=100");
-    assert_first(&log_of_sends(&cluster).await, "a broker stores messages without replicating them", status);
+    assert_first(&log_of_sends(&cluster).await, "broker_not_replicating", status);
+    assert_no_send_succeeds_without_a_replica(&cluster).await;
+    let line = "produce -t orders --queue broker-b:0 --count 3";
+    assert_prints(&cluster, line, 1, &["the master has the message", "0 of 3 messages stored"]).await;
     let unreplicated = format!("3 of them not replicated ({status})");
-    assert_prints(&cluster, "produce -t orders --queue broker-b:0 --count 3", 0, &[&unreplicated]).await;
+    assert_prints(&cluster, &format!("{line} --accept-not-durable"), 0, &[&unreplicated]).await;
     assert_prints(&cluster, "doctor -t orders", 1, &["no-replica", "findings: 1"]).await;
     configure(&cluster, "brokerRole=ASYNC_MASTER\ntotalReplicas=1\ninSyncReplicas=1");
 
@@ -62,6 +69,44 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     assert!(warning["sample"].to_string().contains("AwaitingResponse"), "{summary}");
 
     assert_backlog_is_missed(&mut cluster).await;
+}
+
+async fn assert_no_send_succeeds_without_a_replica(cluster: &Cluster) {
+    let plain = started(producer(cluster.namesrv())).await;
+    for _ in 0..20 {
+        let sent = plain.send(Message::new("orders", "sent")).await.expect("a healthy broker");
+        let submitted = plain.submit(Message::new("orders", "submitted")).await.expect("a route");
+        let submitted = submitted.await.expect("a healthy broker");
+        assert_eq!([sent.broker(), submitted.broker()], ["broker-a"; 2]);
+    }
+
+    let transactional = started(producer(cluster.namesrv())).await;
+    for _ in 0..4 {
+        let begun = transactional.begin_transaction(Message::new("orders", "half"), SendOptions::default());
+        let transaction = begun.await.expect("a healthy broker");
+        assert_eq!(transaction.receipt().broker(), "broker-a");
+        transaction.commit().await.expect("a healthy broker");
+    }
+    let transport = Transport::builder(TransportConfig::default()).build().expect("the settings are valid");
+    let (broker, deadline) = (cluster.brokers()[1].into(), RequestDeadline::after(BUDGET));
+    loop {
+        let request = Request { code: GET_MAX_OFFSET, header: &DecisionQueue, body: Bytes::new() };
+        let asked = transport.call(&broker, request, CallOptions::from(deadline)).await;
+        if asked.expect("a rollback in time").response.field("offset").is_some_and(|offset| offset != "0") {
+            return;
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Names the queue in which a broker records each commit and rollback that it has carried out.
+struct DecisionQueue;
+
+impl Header for DecisionQueue {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("topic", "RMQ_SYS_TRANS_OP_HALF_TOPIC");
+        fields.int("queueId", 0);
+    }
 }
 
 /// Of two groups, one has read all messages when the broker dies.
@@ -79,7 +124,7 @@ async fn assert_backlog_is_missed(cluster: &mut Cluster) {
 
     cluster.kill(FAULTY).expect("a running process");
     until(&behind, |load| load.bottleneck.as_str() == "broker" && !load.missing_brokers.is_empty()).await;
-    assert_first(&log.text(), "a broker has left the route with unread messages", "group=behind");
+    assert_first(&log.text(), "broker_left_with_backlog", "group=behind");
     let left = "broker-b has left the route of parcels with";
     let described = [left, "total lag: at least 0", "remedy for broker: Start that broker"];
     assert_prints(cluster, "group describe -g behind", 0, &described).await;
@@ -141,3 +186,4 @@ async fn assert_prints(cluster: &Cluster, line: &str, code: i32, parts: &[&str])
 }
 
 const FAULTY: Member = Member::Broker(1);
+const GET_MAX_OFFSET: Code = Code(30);

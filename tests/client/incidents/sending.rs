@@ -126,7 +126,7 @@ pub(super) async fn fail_one_broker(code: i32, fault: Fault) {
 }
 
 pub(super) async fn store_with_status(status: i32) {
-    let shop = Shop::connected(&["a"]).await;
+    let shop = Shop::connected(&["a", "b"]).await;
     shop.cluster.brokers().broker_mut("a").send_status = status;
     assert_eq!(shop.send_for(2 * MINUTE).await, 0);
     shop.end().await;
@@ -195,9 +195,12 @@ pub(super) async fn drop_packets() {
 
 pub(super) async fn unlist_one_broker(key: Option<&str>) {
     let message = key.map_or_else(message, with_key);
-    let shop = Shop { message, ..Shop::connected(&["a", "b"]).await };
+    let shop = Shop::new(&["a", "b"]);
+    let client = shop.host.client().key_hold(Duration::ZERO).build().expect("valid settings");
+    let producer = client.producer("shop").build().expect("valid settings");
+    let shop = Shop { client, producer, message, ..shop };
     // The regular lookup falls into the 7 s.
-    for (is_unlisted, seconds) in [(false, 26), (true, 7), (false, 40)] {
+    for (is_unlisted, seconds) in [(false, 28), (true, 7), (false, 40)] {
         shop.cluster.brokers().broker_mut("b").is_unlisted = is_unlisted;
         assert_eq!(shop.send_for(seconds * SECOND).await, 0);
     }

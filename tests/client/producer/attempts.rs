@@ -117,10 +117,11 @@ async fn a_send_that_does_not_wait_finds_a_broker_that_has_moved() {
     assert!(receipt.attempts().iter().any(refused), "{receipt:?}");
 }
 
-/// Sends a message in each way that waits for a response.
+/// Sends a message in each way that waits for a response, and accepts any status of a stored message.
 async fn send_in_every_way(network: &Network) -> [(&'static str, Result<SendStatus, SendError>); 6] {
-    let producer = network.producer().build().expect("valid settings");
-    let batching = network.producer().auto_batch(AutoBatch::default()).build().expect("valid settings");
+    let builder = || network.producer().accept_not_durable(true);
+    let producer = builder().build().expect("valid settings");
+    let batching = builder().auto_batch(AutoBatch::default()).build().expect("valid settings");
     let queue = options(|options| options.queue = Some(MessageQueue::new("orders", "a", 0)));
     let keyed = message().with_sharding_key("customer-17").expect("a valid key");
     let batch = producer.send_batch(&[message(), message()], SendOptions::default()).await;

@@ -39,7 +39,7 @@ async fn a_message_is_sent_unchanged_and_the_receipt_has_its_location() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_not_flushed_or_replicated_is_stored_and_not_sent_again() {
+async fn a_message_that_is_not_flushed_or_replicated_is_not_sent_again_if_the_producer_accepts_that() {
     for (code, status) in [
         (10, SendStatus::FlushDiskTimeout),
         (11, SendStatus::SlaveNotAvailable),
@@ -48,7 +48,8 @@ async fn a_message_that_is_not_flushed_or_replicated_is_stored_and_not_sent_agai
         let network = Network::default();
         network.name_server(TWO_BROKERS);
         let [a, b] = network.brokers([Reply::Stored(Duration::ZERO, code)]);
-        let receipt = network.producer().build().unwrap().send(message()).await.unwrap();
+        let producer = network.producer().accept_not_durable(true).build().unwrap();
+        let receipt = producer.send(message()).await.unwrap();
         assert_eq!(receipt.status(), status);
         assert_eq!(a.count(SEND) + b.count(SEND), 1);
     }

@@ -16,7 +16,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::response_time::ResponseTime;
+use super::{durability::Durability, response_time::ResponseTime};
 use crate::{
     address::broker::BrokerAddress,
     runtime::sync::{Mutex, MutexGuard},
@@ -33,6 +33,8 @@ pub(crate) struct BrokerLatency {
     pub(crate) broker: BrokerAddress,
     /// Decides when a send gives way in the write queue of this broker.
     pub(crate) response_time: ResponseTime,
+    /// Decides whether sends may go to this broker at all.
+    pub(crate) durability: Durability,
     latency: Mutex<Latency>,
 }
 
@@ -75,6 +77,7 @@ impl LatencyTable {
         let entry = Arc::new(BrokerLatency {
             broker: broker.clone(),
             response_time: ResponseTime::default(),
+            durability: Durability::default(),
             latency: Mutex::default(),
         });
         entries.insert(broker, Arc::downgrade(&entry));

@@ -40,6 +40,8 @@ pub(super) struct RouteCache {
     pub(super) servers: NameServers,
     pub(super) addresses: AddressTranslation,
     pub(super) namespace: Namespace,
+    /// How long sharding keys wait for a broker that is absent from the route.
+    pub(super) key_hold: Duration,
     pub(super) tasks: BackgroundTasks,
     pub(super) log: FailureLogger,
     /// An ordered map, because a few comparisons of short names cost less than hashing one.
@@ -71,13 +73,24 @@ impl Routes {
         servers: NameServers,
         addresses: AddressTranslation,
         namespace: Namespace,
+        key_hold: Duration,
         tasks: BackgroundTasks,
         log: FailureLogger,
     ) -> Self {
         let topics = Mutex::default();
         let changed = Notify::new();
         let next_retry = Mutex::new(Instant::now());
-        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed, next_retry }))
+        Self(Arc::new(RouteCache {
+            servers,
+            addresses,
+            namespace,
+            key_hold,
+            tasks,
+            log,
+            topics,
+            changed,
+            next_retry,
+        }))
     }
 
     /// How the addresses that brokers announce are translated.

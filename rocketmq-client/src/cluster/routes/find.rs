@@ -263,7 +263,7 @@ impl Routes {
             if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
                 cached.unlisted.update(old, &found.route, &self.0.servers.transport);
             }
-            has_changed = cached.settle(&mut outcome, Instant::now());
+            has_changed = cached.settle(&mut outcome, self.0.key_hold, Instant::now());
             if cached.route.is_none() {
                 topics.remove(topic);
             }

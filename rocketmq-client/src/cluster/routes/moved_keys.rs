@@ -18,6 +18,7 @@ pub(super) fn check_keys(
         return;
     }
     new.record_key();
+    let (old, new) = (old.keys(), new.keys());
     if new.selects_like(old) || !routes.log().is_due(&format!("keys {topic}")) {
         return;
     }
@@ -32,7 +33,7 @@ pub(super) fn check_keys(
     let broker = left.or(joined).map(|broker| Excerpt::name(&**broker.name()).into_cow());
     tracing::warn!(
         event = "sharding_keys_moved", topic, broker = broker.as_deref(), %name_server, cause,
-        queues_before = old.selectable_queues(), queues = new.selectable_queues(),
+        queues_before = old.queues(), queues = new.queues(),
         "sharding keys move to other queues, so their order may be broken"
     );
 }

@@ -14,6 +14,7 @@ use std::{
 use rocketmq_transport::Peer;
 
 use super::{
+    key_layout::{KeyBroker, KeyLayout},
     queue_numbers::QueueNumbers,
     unusable::{BrokerDefect, UnusableBroker},
 };
@@ -32,14 +33,9 @@ use crate::{
 pub(crate) struct PublishRoute {
     /// Sorted by name, or by the topic's fixed queue order. Round-robin follows this order.
     brokers: Box<[PublishBroker]>,
-    /// The indexes of `brokers`, in the order of the name server's response.
-    as_listed: Box<[usize]>,
-    /// Built when the application's queue selector first needs it.
-    queue_list: OnceLock<Box<[MessageQueue]>>,
+    keys: KeyLayout,
     /// The latency of each broker, looked up by the first send.
     latencies: OnceLock<Box<[Arc<BrokerLatency>]>>,
-    /// The number of queues of a static topic, including those that no broker currently serves.
-    static_queues: Option<NonZeroU32>,
     /// The brokers of the route that cannot be sent to.
     unusable: Box<[UnusableBroker]>,
     turns: TurnCounter,
@@ -96,17 +92,16 @@ impl PublishRoute {
         turns: TurnCounter,
     ) -> Result<Self, Box<[UnusableBroker]>> {
         let mappings = &route.topic_queue_mapping_by_broker;
-        let queues = match route.order_topic_conf.as_deref() {
-            Some(order) if !order.trim().is_empty() => ordered(order, route),
-            _ if !mappings.is_empty() => {
+        let (queues, static_queues) = match route.order() {
+            Some(order) => (ordered(order, route), None),
+            None if !mappings.is_empty() => {
                 let total = mappings.values().map(|mapping| mapping.total_queues).max();
                 let total = total.and_then(|total| u32::try_from(total).ok()).and_then(NonZeroU32::new);
-                let route = Self::new(topic, route, writable_static(route), turns)?;
-                return Ok(Self { static_queues: total, ..route });
+                (writable_static(route), total)
             }
-            _ => writable(route, |queues| queues.write_queue_nums),
+            None => (writable(route, |queues| queues.write_queue_nums), None),
         };
-        Self::new(topic, route, queues, turns)
+        Self::new(topic, route, queues, static_queues, turns)
     }
 
     /// Creates the view that `topic` will have after the first send to it. Brokers then create it with the
@@ -122,7 +117,26 @@ impl PublishRoute {
     ) -> Result<Self, Box<[UnusableBroker]>> {
         let max = DEFAULT_TOPIC_QUEUES.cast_signed();
         let queues = writable(default, |queues| queues.write_queue_nums.min(max));
-        Self::new(topic, default, queues, turns)
+        Self::new(topic, default, queues, None, turns)
+    }
+
+    /// The same view, in which keys select by `keys`.
+    pub(super) fn with_keys(&self, keys: KeyLayout) -> Self {
+        Self::from_parts(self.brokers.clone(), keys, self.unusable.clone(), self.turns.clone())
+    }
+
+    /// The queues among which sharding keys select.
+    #[inline]
+    pub(crate) const fn keys(&self) -> &KeyLayout {
+        &self.keys
+    }
+
+    /// Whether keys select `queue` although its broker is absent.
+    #[inline]
+    pub(crate) fn is_held(&self, queue: &MessageQueue) -> bool {
+        self.keys.brokers().len() > self.brokers.len()
+            && self.keys.named(queue.broker()).is_some()
+            && self.named(queue.broker()).is_none()
     }
 
     /// The brokers.
@@ -151,7 +165,7 @@ impl PublishRoute {
     /// The index of the broker that serves `queue`.
     pub(crate) fn position(&self, queue: &MessageQueue) -> Option<usize> {
         self.brokers.iter().position(|broker| {
-            (self.static_queues.is_some() || **broker.name() == *queue.broker())
+            (self.keys.is_static() || **broker.name() == *queue.broker())
                 && broker.queues.contains(queue.id())
         })
     }
@@ -177,47 +191,6 @@ impl PublishRoute {
         (index, self.brokers[index].queues.at(left))
     }
 
-    /// The number of queues among which [`queue_of_hash`](Self::queue_of_hash) selects.
-    pub(crate) fn selectable_queues(&self) -> u64 {
-        self.static_queues.map_or_else(|| self.queues(), |total| total.get().into())
-    }
-
-    /// The queue at `hash` modulo the number of queues, in the order of Java's list.
-    pub(crate) fn queue_of_hash(&self, hash: u32) -> MessageQueue {
-        if let Some(total) = self.static_queues {
-            // A key keeps its queue id when the queue moves. The broker name is a placeholder; `find` returns
-            // the real broker.
-            return self.brokers[0].queue(hash % total);
-        }
-        let (index, queue_id) = self.at(hash.into());
-        self.brokers[index].queue(queue_id)
-    }
-
-    /// Like [`queue_of_hash`](Self::queue_of_hash), with the brokers in the name server's order. The Go
-    /// client does not sort them, and does not support static topics.
-    pub(crate) fn queue_of_hash_as_listed(&self, hash: u32) -> MessageQueue {
-        if self.static_queues.is_some() {
-            return self.queue_of_hash(hash);
-        }
-        let mut left = u64::from(hash) % self.queues();
-        let mut brokers = self.as_listed.iter().map(|index| &self.brokers[*index]);
-        loop {
-            let broker = brokers.next().expect("a position below the sum is at one broker");
-            match left.checked_sub(broker.queues.len().into()) {
-                Some(rest) => left = rest,
-                None => return broker.queue(broker.queue_at(left)),
-            }
-        }
-    }
-
-    /// All queues, in the order of Java's list. `None` if there are more than `u16::MAX`: a route can claim
-    /// billions.
-    pub(crate) fn queue_list(&self) -> Option<&[MessageQueue]> {
-        let count = self.static_queues.map_or_else(|| self.queues(), |total| total.get().into());
-        let count = u32::from(u16::try_from(count).ok()?);
-        Some(self.queue_list.get_or_init(|| (0..count).map(|index| self.queue_of_hash(index)).collect()))
-    }
-
     /// Records that a key selects a queue.
     #[inline]
     pub(crate) fn record_key(&self) {
@@ -229,17 +202,6 @@ impl PublishRoute {
 
     pub(super) fn has_keys(&self) -> bool {
         self.has_keys.load(Ordering::Relaxed)
-    }
-
-    /// Whether each key selects the same queue here as in `other`. The addresses of the brokers do not
-    /// matter.
-    pub(super) fn selects_like(&self, other: &Self) -> bool {
-        if self.static_queues.is_some() {
-            return self.static_queues == other.static_queues;
-        }
-        let [own, others] =
-            [self, other].map(|route| route.brokers.iter().map(|broker| (broker.name(), &broker.queues)));
-        own.eq(others)
     }
 
     /// Whether a proxy has rejected the sharding key property for this topic.
@@ -278,46 +240,59 @@ impl PublishRoute {
         topic: &Arc<str>,
         route: &TopicRoute,
         queues: BrokerQueues<'_>,
+        static_queues: Option<NonZeroU32>,
         turns: TurnCounter,
     ) -> Result<Self, Box<[UnusableBroker]>> {
         let by_name: BTreeMap<_, _> =
             route.broker_datas.iter().map(|broker| (&*broker.broker_name, broker)).collect();
         let mut usable = Vec::new();
         let mut unusable = Vec::new();
+        let mut keys = Vec::new();
         for (name, queues) in queues {
-            let queues = queues.and_then(|queues| Ok((queues, master(by_name.get(name).copied())?)));
-            match queues {
-                Ok((queues, master)) => {
-                    let first = MessageQueue::new(topic.clone(), name, 0);
-                    usable.push(PublishBroker { first, master, queues });
-                }
+            let first = MessageQueue::new(topic.clone(), name, 0);
+            let master = master(by_name.get(name).copied());
+            // A fixed order holds the place of an absent broker, as it does for Java's producers.
+            if let Ok(queues) = &queues
+                && (master.is_ok() || route.order().is_some())
+            {
+                keys.push(KeyBroker {
+                    first: first.clone(),
+                    queues: queues.clone(),
+                    master: master.clone().ok(),
+                });
+            }
+            match queues.and_then(|queues| Ok(PublishBroker { first, master: master?, queues })) {
+                Ok(broker) => usable.push(broker),
                 Err(defect) => unusable.push(UnusableBroker::new(name, defect)),
             }
         }
         if usable.is_empty() {
             return Err(unusable.into());
         }
-        Ok(Self {
-            as_listed: listed_order(&usable, route),
-            queue_list: OnceLock::new(),
+        Ok(Self::from_parts(
+            usable.into(),
+            KeyLayout::new(keys, route, static_queues),
+            unusable.into(),
+            turns,
+        ))
+    }
+
+    const fn from_parts(
+        brokers: Box<[PublishBroker]>,
+        keys: KeyLayout,
+        unusable: Box<[UnusableBroker]>,
+        turns: TurnCounter,
+    ) -> Self {
+        Self {
+            brokers,
+            keys,
             latencies: OnceLock::new(),
-            brokers: usable.into(),
-            static_queues: None,
-            unusable: unusable.into(),
+            unusable,
             turns,
             refuses_sharding_keys: AtomicBool::new(false),
             has_keys: AtomicBool::new(false),
-        })
+        }
     }
-}
-
-/// The indexes of `brokers`, in the order in which `route` lists their queues.
-fn listed_order(brokers: &[PublishBroker], route: &TopicRoute) -> Box<[usize]> {
-    let positions: BTreeMap<&str, usize> =
-        route.queue_datas.iter().map(|queues| &*queues.broker_name).zip(0..).collect();
-    let mut indexes: Box<[usize]> = (0..brokers.len()).collect();
-    indexes.sort_by_key(|index| positions.get(&**brokers[*index].name()));
-    indexes
 }
 
 /// The writable queues of each broker, in the order in which sends use them. An error if the broker has none.

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use super::{
     error::RouteError,
+    key_hold::KeyHold,
+    key_layout::KeyLayout,
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
     unlisted::UnlistedMasters,
@@ -24,6 +26,7 @@ pub(super) struct CachedTopic {
     /// When a name server has returned `route`.
     pub(super) found_at: Instant,
     pub(super) unlisted: UnlistedMasters,
+    key_hold: KeyHold,
     /// The writable queues. `None` if the topic is closed for writing. A transient fault keeps the previous
     /// queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
@@ -51,6 +54,7 @@ impl CachedTopic {
             route: None,
             found_at: now,
             unlisted: UnlistedMasters::default(),
+            key_hold: KeyHold::default(),
             publish: None,
             failure: None,
             turns: Arc::new(AtomicU64::new(fastrand::u64(..))),
@@ -104,17 +108,25 @@ impl CachedTopic {
         if self.refresh_at <= now { Ok(self.look_up(now).0) } else { Err(self.refresh_at) }
     }
 
-    /// Updates the entry with a lookup's outcome, and returns whether the writable brokers changed. If not,
-    /// `outcome` is given the existing `Arc`, because sends detect a new route by pointer comparison.
-    pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
+    /// Updates the entry with a lookup's outcome, and returns whether the writable brokers or the queues of
+    /// keys changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by pointer
+    /// comparison. Keys wait up to `key_hold` for an absent broker.
+    pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, key_hold: Duration, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER - REFRESH_STEP);
         self.failure = outcome.as_ref().err().cloned();
         let Ok(found) = outcome else { return false };
         self.route = Some(found.route.clone());
         self.found_at = now;
+        let no_queues = KeyLayout::default();
+        let listed = found.publish.as_ref().map_or(&no_queues, |new| new.keys());
+        if let Some(held) = self.key_hold.update(&found.route, listed, key_hold, now)
+            && let Ok(new) = &mut found.publish
+        {
+            *new = Arc::new(new.with_keys(held.clone()));
+        }
         match (&mut found.publish, &self.publish) {
-            (Ok(new), Some(old)) if new.brokers() == old.brokers() => {
+            (Ok(new), Some(old)) if new.brokers() == old.brokers() && new.keys().selects_like(old.keys()) => {
                 *new = old.clone();
                 false
             }
@@ -189,7 +201,7 @@ mod tests {
     /// Looks `topic` up at `now` with this `outcome`. Returns whether the brokers have changed.
     fn look_up(topic: &mut CachedTopic, mut outcome: LookupOutcome, now: Instant) -> bool {
         drop(topic.look_up(now));
-        topic.settle(&mut outcome, now)
+        topic.settle(&mut outcome, Duration::ZERO, now)
     }
 
     #[test]

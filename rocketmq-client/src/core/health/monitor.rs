@@ -141,13 +141,17 @@ impl HealthMonitor {
         }
     }
 
-    /// Whether the broker of `queue` is known not to respond.
+    /// Whether sends to `queue` have to wait, because its broker is absent, does not respond, or does not
+    /// store messages durably.
     #[inline]
-    pub(crate) fn is_unreachable(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> bool {
-        !self.0.is_all_healthy.load(Ordering::Relaxed)
-            && route.find(queue).is_some_and(|it| {
-                self.0.table.lock().health(it.name(), &it.master, now) == Health::Unreachable
-            })
+    pub(crate) fn is_stalled(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> bool {
+        let is_stalled = |index: usize| {
+            let broker = &route.brokers()[index];
+            route.latencies(&self.0.sends)[index].durability.is_lacking()
+                || self.0.table.lock().health(broker.name(), &broker.master, now) == Health::Unreachable
+        };
+        route.is_held(queue)
+            || !self.0.is_all_healthy.load(Ordering::Relaxed) && route.position(queue).is_some_and(is_stalled)
     }
 
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.

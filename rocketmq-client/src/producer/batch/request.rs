@@ -106,7 +106,7 @@ impl<'a> Sending<'a> {
     /// holds the result for the remaining messages.
     async fn wait_for_confirmation(&mut self, error: SendError, end: &mut BatchEnd) {
         let transport = &self.sender.producer.client.transport;
-        let mut confirmation = pin!(error.late_receipt());
+        let mut confirmation = pin!(error.late_receipt(self.sender.producer.settings.accepts_not_durable));
         self.fail_expired(end);
         while !self.entries.is_empty() {
             let deadline = first_deadline(&self.entries);

@@ -59,9 +59,27 @@ impl Attempts {
         self.list.as_slice()
     }
 
+    pub(crate) fn list_mut(&mut self) -> &mut [Attempt] {
+        match &mut self.list {
+            AttemptList::Empty => &mut [],
+            AttemptList::One(attempt) => slice::from_mut(attempt),
+            AttemptList::Several(attempts) => attempts,
+        }
+    }
+
     /// The last attempt.
     pub(crate) fn last(&self) -> Option<&Attempt> {
         self.list().last()
+    }
+
+    /// The attempt that explains a failed send: the last one. But if that got no response, an earlier denial
+    /// or a copy that is not durable says more, since only it made the send try another broker.
+    pub(crate) fn decisive(&self) -> Option<&Attempt> {
+        let last = self.last()?;
+        let says_more =
+            |kind: &SendErrorKind| kind.is_denied() || matches!(kind, SendErrorKind::NotDurable { .. });
+        let earlier = self.list().iter().rfind(|attempt| attempt.error().is_some_and(says_more));
+        earlier.filter(|_| last.transport_error().is_some()).or(Some(last))
     }
 
     pub(crate) const fn may_have_duplicate(&self) -> bool {
@@ -245,7 +263,7 @@ impl Attempt {
 impl fmt::Display for Attempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", Excerpt::name(self.broker()), self.peer, self.stage)?;
-        if let Some(AttemptFailure { kind, certainty }) = self.failure.as_deref() {
+        if let Some(AttemptFailure { kind, certainty, .. }) = self.failure.as_deref() {
             write!(f, " {certainty} {} ({kind}", kind.code_id())?;
             self.transport_error().map_or(Ok(()), |error| write!(f, "{}", TimeoutDetails(error)))?;
             f.write_str(")")?;
@@ -315,7 +333,7 @@ mod tests {
                 Duplicates::Allow,
                 Duration::MAX,
             ),
-            failure: Some(Box::new(AttemptFailure { kind, certainty })),
+            failure: Some(Box::new(AttemptFailure::new(kind, certainty))),
         }
     }
 

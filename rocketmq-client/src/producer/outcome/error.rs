@@ -103,7 +103,9 @@ impl SendError {
         status::smaller_batch(*code, remark, self.0.bytes).filter(|_| self.certainty() == Certainty::Refused)
     }
 
-    /// Why the send failed: the failure of the last attempt, or what prevented the first one.
+    /// Why the send failed: the failure of the last attempt, or what prevented the first one. If a broker
+    /// denied access or stored the message without the required durability, and the last broker then did not
+    /// respond, it is that earlier failure.
     #[must_use]
     pub fn kind(&self) -> &SendErrorKind {
         &self.0.kind
@@ -118,7 +120,7 @@ impl SendError {
     /// The stage in which the send failed.
     #[must_use]
     pub fn stage(&self) -> Stage {
-        match self.0.attempts.last() {
+        match self.0.attempts.decisive() {
             Some(last) => last.stage(),
             None => self.0.clock.stage().unwrap_or(Stage::Route),
         }
@@ -266,14 +268,14 @@ impl FailedOperation for FailedSend {
         "send"
     }
 
-    /// Describes the whole send, with the connection details of its last attempt.
+    /// Describes the whole send, with the connection details of its decisive attempt.
     fn line(&self) -> FailureLine<'_> {
         let error = &self.error;
         let stage = error.stage();
         let certainty = error.certainty();
         let mut line = FailureLine::new(error.code_id(), stage, certainty, error.stage_clock());
         line.client_stalled = self.client_stalled;
-        if let Some(last) = error.attempts().last() {
+        if let Some(last) = error.0.attempts.decisive() {
             if let Some(failure) = last.transport_error() {
                 line = line.caused_by(failure);
             }
@@ -302,7 +304,7 @@ impl FailedOperation for FailedSend {
     }
 
     fn client_fields(&self) -> ClientFields<'_> {
-        let last = self.error.attempts().last();
+        let last = self.error.0.attempts.decisive();
         ClientFields {
             broker: last.map(Attempt::broker),
             topic: Some(self.error.topic()),

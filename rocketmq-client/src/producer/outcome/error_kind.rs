@@ -12,7 +12,7 @@ use crate::{
         code,
         operation::{self, ErrorStatus},
         produce::send::{SendRequest, SendResponse, SendStatus},
-        status::StatusClass,
+        status::{StatusClass, is_denial},
     },
 };
 
@@ -76,13 +76,43 @@ pub enum SendErrorKind {
     /// twice.
     #[error("hedged attempt cancelled because an earlier attempt finished first")]
     Superseded,
+    /// The message's sharding key or lite topic belongs to a broker that is absent from the route, and that
+    /// has not returned in time. Nothing was sent. See [`key_hold`](crate::ClientBuilder::key_hold).
+    #[error(
+        "broker {} is absent from the route, and its keys wait for it to keep their order",
+        Excerpt::name(broker)
+    )]
+    #[non_exhaustive]
+    BrokerAbsent {
+        /// The name of the broker.
+        broker: Arc<str>,
+    },
+    /// The master has stored the message, but has not flushed or replicated it as configured. Consumers
+    /// receive the message unless that master fails first, so the certainty is `Unknown`. A transaction's
+    /// half message is rolled back. See [`accept_not_durable`](crate::ProducerBuilder::accept_not_durable).
+    #[error("the master has the message, but {} ({status})", status.shortfall())]
+    #[non_exhaustive]
+    NotDurable {
+        /// What is missing.
+        status: SendStatus,
+    },
+    /// The only broker that could take the message has failed an earlier one as
+    /// [`NotDurable`](Self::NotDurable), and has not recovered in time. Nothing was sent.
+    #[error("broker {} has not recovered since it stored a message and {} ({status})", Excerpt::name(broker), status.shortfall())]
+    #[non_exhaustive]
+    AwaitingDurability {
+        /// The name of the broker.
+        broker: Arc<str>,
+        /// What was missing for the earlier message.
+        status: SendStatus,
+    },
 }
 
 impl SendErrorKind {
     /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
     /// also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes,
-    /// `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and
-    /// `RMQ-C26` for [`Superseded`](Self::Superseded).
+    /// `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported),
+    /// `RMQ-C26` for [`Superseded`](Self::Superseded), and `RMQ-C27` to `RMQ-C29` for the kinds that follow it.
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
@@ -96,6 +126,9 @@ impl SendErrorKind {
             // These codes are not in `CODE_IDS`, because a longer array would change its public type.
             Self::KeyPaused { .. } => return "RMQ-C23",
             Self::Superseded => return "RMQ-C26",
+            Self::BrokerAbsent { .. } => return "RMQ-C27",
+            Self::NotDurable { .. } => return "RMQ-C28",
+            Self::AwaitingDurability { .. } => return "RMQ-C29",
             Self::Unsupported(lack) => return lack.code_id(),
             Self::InvalidMessage(_) => 0,
             Self::DeadlineExpired => 1,
@@ -117,6 +150,11 @@ impl SendErrorKind {
             .then_some(is_required)
     }
 
+    /// Whether a broker's access control has denied the send.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Answer { code, remark } if is_denial(*code, remark))
+    }
+
     /// The certainty of a send that failed before its first attempt.
     pub(crate) const fn certainty(&self) -> Certainty {
         match self {
@@ -126,11 +164,15 @@ impl SendErrorKind {
             | Self::Closed
             | Self::Interrupted
             | Self::KeyPaused { .. }
+            | Self::BrokerAbsent { .. }
+            | Self::AwaitingDurability { .. }
             | Self::Unsupported(_) => Certainty::NotSent,
             // Only attempts fail in these ways, and an attempt has its own certainty.
-            Self::Answer { .. } | Self::UnreadableAnswer(_) | Self::Transport(_) | Self::Superseded => {
-                Certainty::Unknown
-            }
+            Self::Answer { .. }
+            | Self::UnreadableAnswer(_)
+            | Self::Transport(_)
+            | Self::Superseded
+            | Self::NotDurable { .. } => Certainty::Unknown,
         }
     }
 }
@@ -153,9 +195,15 @@ impl fmt::Display for KindSummary<'_> {
 pub(crate) struct AttemptFailure {
     pub(crate) kind: SendErrorKind,
     pub(crate) certainty: Certainty,
+    /// Where the broker has stored a half message that is not durable, until that is rolled back.
+    pub(crate) stray_half: Option<Box<SendResponse>>,
 }
 
 impl AttemptFailure {
+    pub(crate) const fn new(kind: SendErrorKind, certainty: Certainty) -> Self {
+        Self { kind, certainty, stray_half: None }
+    }
+
     /// The error of the transport, if that is the cause.
     pub(crate) const fn transport_error(&self) -> Option<&TransportError> {
         match &self.kind {
@@ -167,7 +215,8 @@ impl AttemptFailure {
 
 impl From<TransportError> for AttemptFailure {
     fn from(error: TransportError) -> Self {
-        Self { certainty: error.certainty(), kind: SendErrorKind::Transport(error) }
+        let certainty = error.certainty();
+        Self::new(SendErrorKind::Transport(error), certainty)
     }
 }
 
@@ -175,13 +224,12 @@ impl From<TransportError> for AttemptFailure {
 pub(crate) fn read(response: &Command) -> Result<(SendStatus, SendResponse), AttemptFailure> {
     match operation::read::<SendRequest<'_>>(response) {
         Ok(Ok(stored)) => Ok(stored),
-        Ok(Err(error)) => Err(AttemptFailure {
-            kind: SendErrorKind::UnreadableAnswer(error),
-            certainty: Certainty::Unknown,
-        }),
-        Err(ErrorStatus { code, remark }) => Err(AttemptFailure {
-            certainty: StatusClass::of(code, &remark).certainty(),
-            kind: SendErrorKind::Answer { code, remark },
-        }),
+        Ok(Err(error)) => {
+            Err(AttemptFailure::new(SendErrorKind::UnreadableAnswer(error), Certainty::Unknown))
+        }
+        Err(ErrorStatus { code, remark }) => {
+            let certainty = StatusClass::of(code, &remark).certainty();
+            Err(AttemptFailure::new(SendErrorKind::Answer { code, remark }, certainty))
+        }
     }
 }

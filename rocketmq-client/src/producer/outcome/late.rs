@@ -51,7 +51,7 @@ pub enum LateOutcome {
         remark: Arc<str>,
     },
     /// The outcome remains unknown: a response is missing or inconclusive. Also returned if the outcome was
-    /// never unknown.
+    /// never unknown, or is unknown because the message is [not durable](SendErrorKind::NotDurable).
     NotSettled,
 }
 
@@ -108,11 +108,13 @@ impl SendError {
 
     /// Waits for the first late confirmation, and builds a receipt as if the send had waited for it. Returns
     /// `None` once no confirmation can arrive. Cancel safe.
-    pub(crate) async fn late_receipt(&self) -> Option<SendReceipt> {
+    pub(crate) async fn late_receipt(&self, accepts_not_durable: bool) -> Option<SendReceipt> {
         let mut receipts: FuturesUnordered<_> =
             (0..self.attempts().len()).map(|index| late_receipt(&self.0, index)).collect();
         loop {
-            if let Some(receipt) = receipts.next().await? {
+            if let Some(receipt) = receipts.next().await?
+                && (accepts_not_durable || receipt.status == SendStatus::Stored)
+            {
                 return Some(receipt);
             }
         }
@@ -200,6 +202,7 @@ async fn read(late: &LateAnswer, queue: MessageQueue, index: usize) -> LateOutco
         Err(AttemptFailure {
             kind: SendErrorKind::Answer { code, remark },
             certainty: Certainty::Refused,
+            ..
         }) => LateOutcome::Refused { broker: Excerpt::name(queue.shared_broker()).into(), code, remark },
         Err(AttemptFailure { kind, .. }) => {
             tracing::debug!(%queue, error = %kind, "a late answer leaves the send as unknown as it was");

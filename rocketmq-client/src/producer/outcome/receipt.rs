@@ -84,7 +84,8 @@ impl SendReceipt {
         Self { sent, status: self.status, location, extra: self.extra.clone() }
     }
 
-    /// How durably the message was stored. Every status means that it was stored.
+    /// How durably the message was stored. Always [`SendStatus::Stored`], unless the producer
+    /// [accepts less](crate::ProducerBuilder::accept_not_durable).
     #[must_use]
     pub const fn status(&self) -> SendStatus {
         self.status
@@ -218,7 +219,7 @@ pub struct BatchReceipt {
 }
 
 impl BatchReceipt {
-    /// How durably the messages were stored. Every status means that they were stored.
+    /// How durably the messages were stored, as for [`SendReceipt::status`].
     #[must_use]
     pub const fn status(&self) -> SendStatus {
         self.receipt.status

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    cluster::routes::PublishRoute,
+    cluster::routes::{KeyLayout, PublishRoute},
     message::{Message, MessageError, properties::LITE_TOPIC, queue::MessageQueue},
     protocol::heartbeat::java_hash,
 };
@@ -77,11 +77,12 @@ impl KeyRouting {
 
     fn queue_of_key(&self, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
         route.record_key();
+        let keys = route.keys();
         let hash_code = match self {
-            Self::Function(select) => return call(&**select, route, key),
-            Self::Selector(QueueSelector::Go) => return Ok(route.queue_of_hash_as_listed(fnv_1a(key))),
-            Self::Selector(QueueSelector::GoSorted) => return Ok(route.queue_of_hash(fnv_1a(key))),
-            Self::Selector(QueueSelector::JumpHash) => jump_hash(java_hash(key), route.selectable_queues()),
+            Self::Function(select) => return call(&**select, keys, key),
+            Self::Selector(QueueSelector::Go) => return Ok(keys.queue_of_hash_as_listed(fnv_1a(key))),
+            Self::Selector(QueueSelector::GoSorted) => return Ok(keys.queue_of_hash(fnv_1a(key))),
+            Self::Selector(QueueSelector::JumpHash) => jump_hash(java_hash(key), keys.queues()),
             Self::Selector(QueueSelector::JavaString) => java_hash(key),
             Self::Selector(QueueSelector::JavaInteger) => {
                 key.parse().map_err(|_| failure("the key is not a 32-bit integer"))?
@@ -90,12 +91,12 @@ impl KeyRouting {
                 long_hash(key.parse().map_err(|_| failure("the key is not a 64-bit integer"))?)
             }
         };
-        Ok(route.queue_of_hash(hash_code.unsigned_abs()))
+        Ok(keys.queue_of_hash(hash_code.unsigned_abs()))
     }
 }
 
-fn call(select: &SelectFunction, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
-    let queues = route.queue_list().ok_or_else(|| failure("the topic has more than 65535 queues"))?;
+fn call(select: &SelectFunction, keys: &KeyLayout, key: &str) -> Result<MessageQueue, MessageError> {
+    let queues = keys.queue_list().ok_or_else(|| failure("the topic has more than 65535 queues"))?;
     let index = catch_unwind(AssertUnwindSafe(|| select(key, queues)))
         .map_err(|_| failure("the selector panicked"))?;
     let beyond = || failure(format!("the selector returned index {index} for {} queues", queues.len()));

@@ -73,8 +73,8 @@ pub(crate) enum RetryAfter {
     Throttled,
     /// Not within this send: the broker may have the message, and its connection is alive.
     Never,
-    /// Not within this send: the request cannot succeed until a certificate, a setting or the broker's
-    /// version changes.
+    /// Not within this send: the request cannot succeed until a certificate, a permission, a setting or the
+    /// broker's version changes.
     PermanentFailure,
 }
 
@@ -86,6 +86,9 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         SendErrorKind::Transport(error) => after_transport_error(error.kind(), failure.certainty, duplicates),
         SendErrorKind::Answer { code: code::FLOW_CONTROL, .. } => Decision::Next(RetryAfter::Throttled),
         SendErrorKind::Answer { code, remark } if is_busy(*code, remark) => Decision::Next(RetryAfter::Busy),
+        // Another broker may know the user.
+        kind if kind.is_denied() => Decision::Next(RetryAfter::PermanentFailure),
+        SendErrorKind::NotDurable { .. } => after_status(StatusClass::Unknown, duplicates),
         SendErrorKind::Answer { code, remark } => after_status(StatusClass::of(*code, remark), duplicates),
         // A send continues after a superseded attempt only if that attempt had not reached a connection.
         SendErrorKind::Superseded => Decision::Next(RetryAfter::Withdrawn),
@@ -100,6 +103,8 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         | SendErrorKind::NoSuchQueue(_)
         | SendErrorKind::QueueSaturated(_)
         | SendErrorKind::KeyPaused { .. }
+        | SendErrorKind::BrokerAbsent { .. }
+        | SendErrorKind::AwaitingDurability { .. }
         | SendErrorKind::Interrupted
         | SendErrorKind::Closed => Decision::Stop,
     }

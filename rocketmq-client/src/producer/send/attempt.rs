@@ -59,6 +59,7 @@ impl<'s> OpenAttempt<'s> {
         spec: &'s SendSpec<'s>,
         routing: &Routing<'_>,
         pick: &Pick,
+        is_probe: bool,
         history: &mut History,
     ) -> Self {
         let Pick { index, queue_id, health, alternative, .. } = *pick;
@@ -72,7 +73,7 @@ impl<'s> OpenAttempt<'s> {
             patience: spec.patience(&latency.response_time, now, remaining),
             alternative,
             health,
-            wait: BrokerWait::begin(spec, latency, now),
+            wait: BrokerWait::begin(spec, latency, now, is_probe),
         }
     }
 
@@ -200,6 +201,7 @@ impl<'s> OpenAttempt<'s> {
         let Self { number, queue, plan, mut wait, .. } = self;
         let now = history.now();
         let elapsed = wait.record_latency(&exchange, history.clock(), now);
+        wait.record_durability(&exchange, now);
         let evidence = if is_evidence { wait.record_health(&exchange, history.clock(), now) } else { None };
         let Exchange { outcome, clock, carrier, stage, late, .. } = exchange;
         let (stored, failure) = match outcome {

@@ -7,7 +7,7 @@ use rocketmq_transport::{
 };
 use tokio::time::Instant;
 
-use super::spec::SendSpec;
+use super::spec::{MessageKind, SendSpec};
 use crate::{
     compatibility::UnsupportedFeature,
     producer::{
@@ -59,14 +59,23 @@ impl Exchange {
         }
         // The response may come before the last byte was written.
         let stage = clock.stage().unwrap_or(Stage::AwaitingResponse);
-        Self::new(outcome.map(Some), clock, Some((generation, opaque)), stage)
+        let outcome = match outcome {
+            Ok((status, copy)) if status != SendStatus::Stored && spec.needs_durability() => {
+                Err(AttemptFailure {
+                    kind: SendErrorKind::NotDurable { status },
+                    certainty: Certainty::Unknown,
+                    stray_half: (spec.kind == MessageKind::Half).then(|| Box::new(copy)),
+                })
+            }
+            outcome => outcome.map(Some),
+        };
+        Self::new(outcome, clock, Some((generation, opaque)), stage)
     }
 
     /// The result of an attempt whose broker lacks a required feature.
     pub(super) fn unsupported(lack: UnsupportedFeature, mut clock: StageClock) -> Self {
         clock.stop(Instant::now());
-        let failure =
-            AttemptFailure { kind: SendErrorKind::Unsupported(lack), certainty: Certainty::NotSent };
+        let failure = AttemptFailure::new(SendErrorKind::Unsupported(lack), Certainty::NotSent);
         Self::new(Err(failure), clock, None, Stage::Connect)
     }
 
@@ -76,7 +85,7 @@ impl Exchange {
         carrier: Option<(PendingRequestOwner, Opaque)>,
         certainty: Certainty,
     ) -> Self {
-        let failure = AttemptFailure { kind: SendErrorKind::Superseded, certainty };
+        let failure = AttemptFailure::new(SendErrorKind::Superseded, certainty);
         Self::new(Err(failure), clock, carrier, clock.stage().unwrap_or(Stage::Connect))
     }
 

@@ -10,8 +10,11 @@ use rocketmq_transport::{Certainty, PendingResponse, Stage, StageClock};
 use super::{
     attempt::{OpenAttempt, Submitted, check_connection, is_connection_doubtful},
     exchange::{Exchange, StoredResponse},
+    feedback::log_denials,
+    half,
     history::History,
     live::{Ended, LiveAttempts, Step, review_time},
+    parking::Parking,
     payload::Payload,
     retries::Retries,
     routing::{self, Rival, RouteAfterWait, Routing},
@@ -113,7 +116,12 @@ impl<'s> Execution<'s> {
             self.payload.set_sharding_key(None);
         }
         if let Some(missing) = self.routing.missing_queue() {
-            boxed(self.routing.find_queue(missing, self.history)).await?;
+            let Self { spec, payload, routing, history, permit, .. } = self;
+            if routing.is_held(&missing) {
+                boxed(Parking { spec, permit, payload, routing, history }.until_listed()).await?;
+            } else {
+                boxed(routing.find_queue(missing, history)).await?;
+            }
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
         if let Some(compressor) = compressor
@@ -136,6 +144,9 @@ impl<'s> Execution<'s> {
     ) -> Result<Submitted<'s>, SendErrorKind> {
         let Self { spec, payload, routing, retries, history, starting, permit } = self;
         if let Some(decision) = decision {
+            if spec.kind == MessageKind::Half {
+                boxed(half::roll_back(spec, history)).await;
+            }
             boxed(retries.allow_retry(spec, decision, routing, history)).await?;
             // A hedged request needs the permit for the attempt that is still in flight.
             if decision == Decision::GiveWay && rival.is_none() {
@@ -159,11 +170,21 @@ impl<'s> Execution<'s> {
             if is_connection_doubtful(spec, latency, pick.health, history) {
                 boxed(check_connection(spec, &latency.broker.peer, history)).await;
             }
+            let is_probe = latency.durability.is_lacking() && spec.needs_durability();
+            if is_probe && !latency.durability.begin_probe(history.now()) {
+                if rival.is_some() {
+                    // The attempts in flight need the permit, and are a better bet.
+                    return Err(history.last_failure());
+                }
+                boxed(Parking { spec, permit, payload, routing, history }.until_durable(retries.tried()))
+                    .await?;
+                continue;
+            }
             retries.begin_attempt();
             if retries.is_exhausted() {
                 pick.alternative = Alternative::Unavailable;
             }
-            break starting.insert(OpenAttempt::begin(spec, routing, &pick, history));
+            break starting.insert(OpenAttempt::begin(spec, routing, &pick, is_probe, history));
         };
         Ok(attempt.submit(spec, payload, routing, history).await)
     }
@@ -172,6 +193,15 @@ impl<'s> Execution<'s> {
     /// which cancels the other attempts, or when all have failed. Each attempt may run until the send's
     /// deadline.
     async fn hedge(&mut self, overdue: PendingResponse<'s>) -> Flow {
+        let flow = self.race(overdue).await;
+        if self.spec.kind == MessageKind::Half {
+            // If another attempt has succeeded, no retry follows that would do this.
+            half::roll_back(self.spec, self.history).await;
+        }
+        flow
+    }
+
+    async fn race(&mut self, overdue: PendingResponse<'s>) -> Flow {
         let mut live = LiveAttempts::new(self.spec);
         live.push(self.take_started(), *self.history.clock(), overdue);
         let mut step = Step::ReviewAt(self.history.tick());
@@ -271,7 +301,12 @@ impl<'s> Execution<'s> {
         let stored = attempt.record(exchange, is_evidence, history);
         match decision {
             Some(decision) => Continue(decision),
-            None => Break(stored),
+            None => {
+                if stored.is_some() && history.attempts().len() > 1 {
+                    log_denials(spec, history.attempts());
+                }
+                Break(stored)
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::{
-    Certainty, CloseCause, LateAnswer, Stage, StageClock, TransportError, TransportErrorKind,
+    Certainty, CloseCause, Excerpt, LateAnswer, Stage, StageClock, TransportError, TransportErrorKind,
 };
 use tokio::time::Instant;
 
@@ -37,13 +37,20 @@ pub(super) struct BrokerWait<'s> {
     latency: Arc<BrokerLatency>,
     began: Instant,
     has_ended: bool,
+    /// Whether the attempt finds out if its broker stores messages durably again.
+    is_probe: bool,
 }
 
 impl<'s> BrokerWait<'s> {
     #[inline]
-    pub(super) fn begin(spec: &'s SendSpec<'s>, latency: &Arc<BrokerLatency>, began: Instant) -> Self {
+    pub(super) fn begin(
+        spec: &'s SendSpec<'s>,
+        latency: &Arc<BrokerLatency>,
+        began: Instant,
+        is_probe: bool,
+    ) -> Self {
         latency.lock().record_waiting(began);
-        Self { spec, latency: Arc::clone(latency), began, has_ended: false }
+        Self { spec, latency: Arc::clone(latency), began, has_ended: false, is_probe }
     }
 
     pub(super) fn broker(&self) -> &BrokerAddress {
@@ -78,7 +85,11 @@ impl<'s> BrokerWait<'s> {
         };
         let estimates = [&self.spec.producer.response_time, &self.latency.response_time];
         let mut latency = self.latency.lock();
-        if let Ok(Some(_)) | Err(AttemptFailure { kind: SendErrorKind::Answer { .. }, .. }) = exchange.outcome
+        if let Ok(Some(_))
+        | Err(AttemptFailure {
+            kind: SendErrorKind::Answer { .. } | SendErrorKind::NotDurable { .. },
+            ..
+        }) = exchange.outcome
         {
             latency.record_answer(self.began, elapsed, now);
             latency.record_heard(now);
@@ -112,6 +123,38 @@ impl<'s> BrokerWait<'s> {
         });
     }
 
+    /// Records what the attempt shows about the durability of its broker's messages.
+    #[inline(always)]
+    pub(super) fn record_durability(&self, exchange: &Exchange, now: Instant) {
+        let durability = &self.latency.durability;
+        match &exchange.outcome {
+            Ok(Some((status, _))) if durability.is_lacking() => durability.record(*status, self.began, now),
+            Ok(_) => {}
+            Err(AttemptFailure { kind: SendErrorKind::NotDurable { status }, .. }) => {
+                durability.record(*status, self.began, now);
+            }
+            Err(failure) => self.watch_durability(failure),
+        }
+    }
+
+    /// Spawns a task that records the status of a late response. By default, a broker waits for its replica
+    /// at least as long as a send waits for the broker.
+    #[cold]
+    fn watch_durability(&self, failure: &AttemptFailure) {
+        if let Some(late) = failure.transport_error().and_then(TransportError::late_answer).cloned()
+            && self.spec.needs_durability()
+            && let Some(token) = self.latency.durability.watch()
+        {
+            let (latency, began) = (Arc::clone(&self.latency), self.began);
+            self.spec.producer.client.tasks.spawn(async move {
+                let _token = token;
+                if let Some(status) = late.wait().await.and_then(|response| SendStatus::of(response.code())) {
+                    latency.durability.record(status, began, Instant::now());
+                }
+            });
+        }
+    }
+
     /// Records and returns what the attempt shows about its broker's health.
     #[cold]
     pub(super) fn record_health(
@@ -137,11 +180,12 @@ impl<'s> BrokerWait<'s> {
                 let in_client = spent(Stage::Admission) + spent(Stage::Signing);
                 Evidence::of(error, (now - self.began).saturating_sub(in_client))?
             }
-            Err(AttemptFailure { kind: SendErrorKind::Answer { code, remark }, certainty }) => {
+            Err(AttemptFailure { kind: SendErrorKind::Answer { code, remark }, certainty, .. }) => {
                 // The other statuses concern the topic or the message.
                 let is_overloaded = is_busy(*code, remark) || *certainty == Certainty::Unknown;
                 if is_overloaded { Evidence::Overloaded } else { Evidence::Responded }
             }
+            Err(AttemptFailure { kind: SendErrorKind::NotDurable { .. }, .. }) => Evidence::Overloaded,
             // The client or the message is the cause.
             Err(_) => return None,
         };
@@ -168,6 +212,9 @@ impl<'s> BrokerWait<'s> {
         let witness =
             Witness { topic: Some(self.spec.message.topic()), stage: Some(attempt.stage), outcome: attempt };
         let trouble = match (attempt.error(), evidence) {
+            (Some(SendErrorKind::NotDurable { status }), _) => {
+                return self.log_stored(*status, Instant::now());
+            }
             (Some(SendErrorKind::Answer { code, .. }), Some(Evidence::Overloaded)) => {
                 Some(Trouble::Refusing(*code))
             }
@@ -204,6 +251,25 @@ impl Drop for BrokerWait<'_> {
     fn drop(&mut self) {
         if !self.has_ended {
             self.record_dropped();
+        }
+        if self.is_probe {
+            self.latency.durability.end_probe(Instant::now());
+        }
+    }
+}
+
+/// Logs the brokers that denied a send that another broker has then stored. No error reports them.
+#[cold]
+pub(super) fn log_denials(spec: &SendSpec<'_>, attempts: &[Attempt]) {
+    for attempt in attempts {
+        if let Some(error) = attempt.error().filter(|error| error.is_denied())
+            && spec.producer.client.log.is_due(&format!("denials at {}", attempt.broker()))
+        {
+            tracing::warn!(
+                event = "broker_denies_sends", broker = &*Excerpt::name(attempt.broker()).into_cow(),
+                peer = %attempt.peer(), topic = spec.message.topic(), %error,
+                "a broker denies sends that another broker accepts"
+            );
         }
     }
 }

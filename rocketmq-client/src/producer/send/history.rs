@@ -94,6 +94,10 @@ impl History {
         self.attempts.list()
     }
 
+    pub(super) fn attempts_mut(&mut self) -> &mut [Attempt] {
+        self.attempts.list_mut()
+    }
+
     /// Counts a new attempt and returns its number.
     pub(super) const fn begin_attempt(&mut self) -> u32 {
         self.attempts.begin()
@@ -120,9 +124,9 @@ impl History {
         }
     }
 
-    /// The last attempt's failure, which becomes the send's error.
+    /// The decisive attempt's failure, which becomes the send's error.
     pub(super) fn last_failure(&self) -> SendErrorKind {
-        let failure = self.attempts.last().and_then(Attempt::error);
+        let failure = self.attempts.decisive().and_then(Attempt::error);
         // There is no failure yet if a hedged request cannot start while the first attempt is in flight.
         failure.cloned().unwrap_or(SendErrorKind::DeadlineExpired)
     }

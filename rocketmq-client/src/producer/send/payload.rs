@@ -37,7 +37,7 @@ pub(super) struct Payload {
     /// Boxed, because it is rare and would enlarge the future of every send.
     compressed: Option<Box<(Bytes, CompressionFormat)>>,
     /// Accounts for the memory of a body that is kept for a retry.
-    _retained: Option<Permit>,
+    retained: Option<Permit>,
 }
 
 /// Fails if the send would be refused before its first request.
@@ -46,6 +46,16 @@ pub(crate) fn check(spec: &SendSpec<'_>) -> Result<(), SendErrorKind> {
         return Err(SendErrorKind::Closed);
     }
     Payload::new(spec, None, spec.began).map(drop)
+}
+
+/// Accounts for the body, unless no retry can follow.
+#[inline(always)]
+fn retain(spec: &SendSpec<'_>) -> Result<Option<Permit>, SendErrorKind> {
+    let bytes = spec.message.body().len() as u64;
+    match spec.attempts {
+        Some(1) => Ok(None),
+        _ => spec.producer.client.transport.retain(bytes).map(Some).map_err(SendErrorKind::QueueSaturated),
+    }
 }
 
 impl Payload {
@@ -69,11 +79,7 @@ impl Payload {
         if spec.deadline.is_expired(now) {
             return Err(SendErrorKind::DeadlineExpired);
         }
-        let bytes = message.body().len() as u64;
-        let retained = match spec.attempts {
-            Some(1) => None,
-            _ => Some(producer.client.transport.retain(bytes).map_err(SendErrorKind::QueueSaturated)?),
-        };
+        let retained = retain(spec)?;
         let mut properties = message.encode_properties(message_id);
         if let Some(namespace) = namespace.name() {
             let encoded = properties.get_or_insert_with(|| message_id.as_property().to_owned());
@@ -91,7 +97,17 @@ impl Payload {
             properties = Some(batch::header_properties(encoded, message_id));
         }
         let born_timestamp = unix_millis();
-        Ok(Self { properties, plain_properties, born_timestamp, compressed: None, _retained: retained })
+        Ok(Self { properties, plain_properties, born_timestamp, compressed: None, retained })
+    }
+
+    /// Stops accounting for the body, until [`retain`](Self::retain).
+    pub(super) fn release(&mut self) {
+        self.retained = None;
+    }
+
+    pub(super) fn retain(&mut self, spec: &SendSpec<'_>) -> Result<(), SendErrorKind> {
+        self.retained = retain(spec)?;
+        Ok(())
     }
 
     /// Compresses the body for all attempts, if that makes it smaller.

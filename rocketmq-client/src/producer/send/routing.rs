@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     history::History,
-    route_outage::{across_outage, on_outage},
+    route_outage::{OnOutage, across_outage, on_outage},
     spec::{MessageKind, SendSpec},
 };
 use crate::{
@@ -119,6 +119,36 @@ impl<'s> Routing<'s> {
         Ok(())
     }
 
+    /// Whether the send's key has selected the `missing` queue, which it keeps while the broker is absent.
+    pub(super) fn is_held(&self, missing: &MessageQueue) -> bool {
+        (self.spec.queue.is_none() || self.spec.is_ordered()) && self.route.is_held(missing)
+    }
+
+    /// Waits until the broker of the send's key is back in the route, or the key has moved.
+    pub(super) async fn wait_for_held_queue(&mut self, history: &mut History) -> Result<(), SendErrorKind> {
+        let SendSpec { producer, deadline, when_unreachable, attempts, .. } = *self.spec;
+        let routes = &producer.client.routes;
+        history.enter(Stage::Route);
+        while let Some(missing) = self.missing_queue() {
+            if !self.is_held(&missing) {
+                return Err(SendErrorKind::NoSuchQueue(missing));
+            }
+            // A route without the queue matters too, since it may end the hold.
+            let stale = StaleRoute { queue: None, ..self.stale() };
+            let renewed = async {
+                routes.request_refresh(stale.topic);
+                match on_outage(when_unreachable, attempts) {
+                    OnOutage::Wait => Some(routes.renewed(stale, deadline).await),
+                    OnOutage::Fail => routes.settled(stale).await,
+                }
+            };
+            let route = history.wait(self.spec, until(deadline.at(), renewed)).await?.flatten();
+            let absent = || SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() };
+            *self = Self::new(self.spec, route.ok_or_else(absent)?)?;
+        }
+        Ok(())
+    }
+
     /// The queue for the next attempt. `None` if no broker may be used.
     #[inline]
     pub(super) fn pick(&self, tried: &TriedBrokers, rival: Option<&Rival>, now: Instant) -> Option<Pick> {
@@ -129,14 +159,18 @@ impl<'s> Routing<'s> {
         let health = spec.producer.client.brokers.route_health(route, now);
         let pick = tried.pick(route, *turn, &health)?;
         // Latencies are only compared if another broker could be much faster.
-        let may_lag = pick.alternative == Alternative::Available
-            && self.latencies()[pick.index].lock().lags_behind(Duration::ZERO, now);
-        if !may_lag && rival.is_none() {
+        let latencies = self.latencies();
+        let picked = &latencies[pick.index];
+        let may_lag =
+            pick.alternative == Alternative::Available && picked.lock().lags_behind(Duration::ZERO, now);
+        if !may_lag && rival.is_none() && !picked.durability.is_lacking() {
             return Some(pick);
         }
-        let latencies = self.latencies();
         let health = health.with_lagging(latencies, now);
-        tried.pick_among(route, *turn, &health, |index| {
+        let best = tried.pick_among(route, *turn, &health, |index| {
+            if spec.needs_durability() && latencies[index].durability.obstacle(now).is_some() {
+                return false;
+            }
             let Some(rival) = rival else { return true };
             // A hedged request needs a different broker that is much faster and can respond in time. A broker
             // without samples has zero latency, so it qualifies.
@@ -145,7 +179,9 @@ impl<'s> Routing<'s> {
                 && is_much_faster(latency, now - rival.began)
                 && latency < spec.deadline.remaining(now)
                 && (health.of(index) != Health::Unreachable || rival.health == Health::Unreachable)
-        })
+        });
+        // If no broker stores messages durably, the send has to wait for one.
+        if rival.is_none() { best.or(Some(pick)) } else { best }
     }
 
     /// The latencies of the route's brokers for this kind of message.

@@ -98,6 +98,13 @@ impl<'p> SendSpec<'p> {
         self.in_progress.is_none() && self.queue.is_some()
     }
 
+    /// Whether the send fails unless the broker has flushed and replicated the message as configured. A
+    /// request is confirmed by its reply, and a reply has been delivered before it is stored.
+    pub(super) const fn needs_durability(&self) -> bool {
+        matches!(self.kind, MessageKind::Single | MessageKind::Batch | MessageKind::Half)
+            && !self.producer.settings.accepts_not_durable
+    }
+
     /// The duplicates policy for hedged requests, which can be stricter than the policy for retries.
     #[inline]
     pub(super) fn hedging(&self) -> Duplicates {

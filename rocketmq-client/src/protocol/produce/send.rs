@@ -120,7 +120,8 @@ impl Operation for SendRequest<'_> {
 }
 
 /// How durably a message was stored. Every variant means that the broker stored the message, so sending it
-/// again would create a duplicate.
+/// again would create a duplicate. A receipt has a status other than `Stored` only if the producer
+/// [accepts that](crate::ProducerBuilder::accept_not_durable).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SendStatus {
@@ -143,6 +144,16 @@ impl SendStatus {
             code::SLAVE_NOT_AVAILABLE => Some(Self::SlaveNotAvailable),
             code::FLUSH_SLAVE_TIMEOUT => Some(Self::FlushSlaveTimeout),
             _ => None,
+        }
+    }
+
+    /// What a message with this status lacks.
+    pub(crate) const fn shortfall(self) -> &'static str {
+        match self {
+            Self::Stored => "nothing is missing",
+            Self::FlushDiskTimeout => "it was not flushed to disk in time",
+            Self::SlaveNotAvailable => "no replica was available",
+            Self::FlushSlaveTimeout => "no replica confirmed it in time",
         }
     }
 

@@ -79,6 +79,19 @@ impl Cluster {
             .try_for_each(|name_server| rpc::call(name_server, UNREGISTER_BROKER, &fields, "").map(drop))
     }
 
+    /// Gives `topic` the fixed `order` of queues, such as `broker-a:4;broker-b:4`, at all name servers.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if a name server refuses.
+    pub fn configure_order(&self, topic: &str, order: &str) -> Result<(), HarnessError> {
+        let fields = [("namespace", "ORDER_TOPIC_CONFIG"), ("key", topic), ("value", order)];
+        self.name_servers().into_iter().try_for_each(|name_server| {
+            rpc::call(name_server, UPDATE_NAMESRV_CONFIG, &[], "orderMessageEnable=true")?;
+            rpc::call(name_server, PUT_KV_CONFIG, &fields, "").map(drop)
+        })
+    }
+
     /// Checks the route on all name servers. The error contains the unexpected route.
     fn check_route(&self, topic: &str, expected: impl Fn(&QueueData) -> bool) -> Result<(), String> {
         self.name_servers().into_iter().try_for_each(|name_server| {
@@ -114,8 +127,10 @@ fn queue_data(route: &str) -> Option<Vec<QueueData>> {
 
 // From Apache's `RequestCode`.
 const UPDATE_BROKER_CONFIG: i32 = 25;
+const PUT_KV_CONFIG: i32 = 100;
 const UNREGISTER_BROKER: i32 = 104;
 const WIPE_WRITE_PERM_OF_BROKER: i32 = 205;
+const UPDATE_NAMESRV_CONFIG: i32 = 318;
 
 /// A registration usually takes milliseconds.
 const REGISTRATION: Duration = Duration::from_secs(2);

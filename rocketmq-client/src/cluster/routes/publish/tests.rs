@@ -94,7 +94,7 @@ fn a_sharding_key_selects_the_queue_that_java_selects() {
         [("abc", "a", 6), ("customer-17", "d", 4), ("größe", "a", 1), ("polygenelubricants", "d", 1)]
     {
         assert_eq!(
-            route.queue_of_hash(java_hash(key).unsigned_abs()),
+            route.keys().queue_of_hash(java_hash(key).unsigned_abs()),
             MessageQueue::new("t", broker, id),
             "{key}"
         );
@@ -115,8 +115,8 @@ fn a_key_selects_the_queue_that_java_selects_in_a_fixed_order_of_queues() {
     let route =
         PublishRoute::of(&"t".into(), &route(r#""orderTopicConf":"d:5;a:7""#), TurnCounter::default());
     // The absolute hash codes modulo 12 are 6 and 1.
-    let queues =
-        ["abc", "größe"].map(|key| route.as_ref().unwrap().queue_of_hash(java_hash(key).unsigned_abs()));
+    let queues = ["abc", "größe"]
+        .map(|key| route.as_ref().unwrap().keys().queue_of_hash(java_hash(key).unsigned_abs()));
     assert_eq!(queues, [MessageQueue::new("t", "a", 1), MessageQueue::new("t", "d", 1)]);
 }
 
@@ -137,6 +137,6 @@ fn the_queues_of_a_static_topic_have_a_number_in_the_topic() {
     assert_eq!([0, 1, 2, 3, 4].map(broker_of), [Some("a"), None, Some("d"), Some("a"), None]);
     // The absolute hash codes of the keys modulo 5.
     for (key, id) in [("abc", 96_354 % 5), ("a", 97 % 5), ("b", 98 % 5)] {
-        assert_eq!(route.queue_of_hash(java_hash(key).unsigned_abs()).id(), id, "{key}");
+        assert_eq!(route.keys().queue_of_hash(java_hash(key).unsigned_abs()).id(), id, "{key}");
     }
 }

@@ -21,18 +21,19 @@ fn every_status_has_its_decision() {
     let unavailable = Decision::Next(RetryAfter::Overload);
     let busy = Decision::Next(RetryAfter::Busy);
     let unknown = Decision::Next(RetryAfter::Never);
+    let denied = Decision::Next(RetryAfter::PermanentFailure);
     for (code, remark, allow, forbid) in [
         (0, "", Decision::Stop, Decision::Stop),
-        (10, "", Decision::Stop, Decision::Stop),
-        (11, "", Decision::Stop, Decision::Stop),
-        (12, "", Decision::Stop, Decision::Stop),
+        (10, "", unknown, Decision::Stop),
+        (11, "", unknown, Decision::Stop),
+        (12, "", unknown, Decision::Stop),
         (2, "[OVERLOAD]", busy, busy),
         (1500, "", busy, busy),
         (14, "disk full", busy, busy),
         (17, "topic[t] not exist", unavailable, unavailable),
         (16, "the broker[127.0.0.1] sending message is forbidden", unavailable, unavailable),
-        (16, "no permission", Decision::Stop, Decision::Stop),
-        (1, "org.apache.rocketmq.acl.common.AclException: no", Decision::Stop, Decision::Stop),
+        (16, "no permission", denied, denied),
+        (1, "org.apache.rocketmq.acl.common.AclException: no", denied, denied),
         (3, "", Decision::Stop, Decision::Stop),
         (13, "too large", Decision::Stop, Decision::Stop),
         (15, "", Decision::Stop, Decision::Stop),
@@ -44,11 +45,15 @@ fn every_status_has_its_decision() {
         (-1, "", unknown, Decision::Stop),
     ] {
         let after = |duplicates| match SendStatus::of(Code(code)) {
-            Some(_) => Decision::Stop,
+            Some(SendStatus::Stored) => Decision::Stop,
+            Some(status) => {
+                let kind = SendErrorKind::NotDurable { status };
+                decide(&AttemptFailure::new(kind, Certainty::Unknown), duplicates)
+            }
             None => {
                 let kind = SendErrorKind::Answer { code: Code(code), remark: remark.into() };
                 decide(
-                    &AttemptFailure { kind, certainty: StatusClass::of(Code(code), remark).certainty() },
+                    &AttemptFailure::new(kind, StatusClass::of(Code(code), remark).certainty()),
                     duplicates,
                 )
             }

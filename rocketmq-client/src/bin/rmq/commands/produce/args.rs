@@ -170,6 +170,10 @@ pub(crate) struct SendingArgs {
     #[arg(long, value_enum, default_value_t = DuplicatesArg::Allow)]
     pub(crate) duplicates: DuplicatesArg,
 
+    /// Counts a message as stored although its broker reports that it is not replicated or flushed to disk
+    #[arg(long, conflicts_with = "oneway")]
+    pub(crate) accept_not_durable: bool,
+
     /// Does not wait for responses. A message counts as `written`, not `stored`, once the socket has accepted
     /// its last byte, and is never retried after its first byte is written
     #[arg(long, conflicts_with = "duplicates")]

@@ -29,6 +29,7 @@ pub(super) struct ProduceSettings {
     when_unreachable: WhenUnreachable,
     auto_batch: Option<AutoBatch>,
     duplicates: Duplicates,
+    accepts_not_durable: bool,
     start_deliver_time: bool,
     queue_selector: QueueSelector,
     compression: Option<CompressionFormat>,
@@ -70,6 +71,7 @@ impl ProduceSettings {
                 UnreachableArg::Fail => WhenUnreachable::Fail,
             },
             auto_batch: args.sending.auto_batch.then(AutoBatch::default),
+            accepts_not_durable: args.sending.accept_not_durable,
             duplicates: match args.sending.duplicates {
                 DuplicatesArg::Allow => Duplicates::Allow,
                 DuplicatesArg::Forbid => Duplicates::Forbid,
@@ -100,7 +102,7 @@ impl ProduceSettings {
             Some(attempts) => builder.attempts(attempts),
             None => builder,
         };
-        let builder = builder.duplicates(self.duplicates);
+        let builder = builder.duplicates(self.duplicates).accept_not_durable(self.accepts_not_durable);
         let builder = builder.attempt_timeout(self.attempt_timeout).when_unreachable(self.when_unreachable);
         let builder = if self.start_deliver_time { builder.start_deliver_time() } else { builder };
         let builder = match self.auto_batch {

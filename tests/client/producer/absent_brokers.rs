@@ -1,0 +1,216 @@
+//! Sharding keys keep their queues while a broker is absent from the route.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rocketmq_client::{Message, Producer, ProducerBuilder, SendError, SendOptions, WhenUnreachable};
+use rocketmq_transport::{Certainty, Limit, test_support::LogSink};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::support::{
+    group_brokers::text,
+    group_network::logged,
+    network::{ChangingReply, MS, Network, Reply, STORED, answer, message},
+    values::SECOND,
+};
+
+/// A route with one writable queue at each of the brokers in `names`, after `change`.
+fn route_with(names: &str, change: impl FnOnce(&mut Value)) -> Reply {
+    let broker = |name| json!({"brokerName": name, "brokerAddrs": {"0": format!("{name}:1")}});
+    let queues = |name| json!({"brokerName": name, "perm": 6, "readQueueNums": 1, "writeQueueNums": 1});
+    let mut route = json!({
+        "brokerDatas": Vec::from_iter(names.chars().map(broker)),
+        "queueDatas": Vec::from_iter(names.chars().map(queues)),
+    });
+    change(&mut route);
+    Reply::Body(Duration::ZERO, route.to_string().leak())
+}
+
+fn route(names: &str) -> Reply {
+    route_with(names, |_| {})
+}
+
+fn network() -> Network {
+    let network = Network::default();
+    drop(["a:1", "b:1", "c:1", "d:1"].map(|address| network.always(address, STORED)));
+    network
+}
+
+/// A producer that has sent with the brokers a, b and c in the route.
+async fn started(settings: fn(ProducerBuilder) -> ProducerBuilder) -> (Producer, ChangingReply) {
+    let network = network();
+    let (_, routes) = network.changing_name_server(route("abc"));
+    let producer = settings(network.producer()).build().expect("valid settings");
+    assert_eq!(brokers_of_keys(&producer).await, "abcabc");
+    (producer, routes)
+}
+
+/// Waits until the producer has the new route.
+async fn change(routes: &ChangingReply, route: Reply) {
+    routes.set(route);
+    sleep(35 * SECOND).await;
+}
+
+/// The hash of the key is 48 + `key`.
+fn keyed(key: u8) -> Message {
+    message().with_sharding_key(key.to_string()).expect("a valid key")
+}
+
+/// The broker of each of six keys, or a dash if the key waits for an absent broker.
+async fn brokers_of_keys(producer: &Producer) -> String {
+    let sends = join_all((0..6).map(|key| producer.send(keyed(key)))).await;
+    let broker = |error| {
+        assert_absent(&error);
+        "-".to_owned()
+    };
+    sends.into_iter().map(|sent| sent.map_or_else(broker, |receipt| receipt.broker().to_owned())).collect()
+}
+
+fn assert_absent(error: &SendError) {
+    assert_eq!((error.code_id(), error.certainty()), ("RMQ-C27", Certainty::NotSent), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_keep_their_queues_for_ten_minutes_and_then_move_with_a_warning() {
+    let log = LogSink::install();
+    let (producer, routes) = started(|it| it).await;
+    change(&routes, route("ac")).await;
+    assert_eq!(brokers_of_keys(&producer).await, "a-ca-c");
+    let error = producer.send(keyed(1)).await.unwrap_err();
+    assert!(error.to_string().contains("broker b ") && error.elapsed() == error.budget(), "{error}");
+    assert_absent(&producer.send_batch(&[keyed(1), keyed(1)], SendOptions::default()).await.unwrap_err());
+    assert_absent(&producer.submit(keyed(1)).await.unwrap().await.unwrap_err());
+    assert_absent(&producer.send_oneway(keyed(1)).await.unwrap_err());
+    for _ in 0..4 {
+        assert_eq!(producer.send(message()).await.unwrap().attempts().len(), 1);
+    }
+    sleep(520 * SECOND).await;
+    assert_eq!(brokers_of_keys(&producer).await, "a-ca-c");
+    assert!(!logged(&log, "sharding_keys_moved"));
+    sleep(100 * SECOND).await;
+    assert_eq!(brokers_of_keys(&producer).await, "acacac");
+    assert!(logged(&log, "sharding_keys_moved"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_send_goes_to_its_broker_when_that_returns_and_elsewhere_when_the_hold_ends() {
+    for (later, expected) in [("abc", "b"), ("acd", "c")] {
+        let (producer, routes) = started(|it| it.timeout(Duration::MAX)).await;
+        change(&routes, route("ac")).await;
+        let change = async {
+            sleep(20 * SECOND).await;
+            routes.set(route(later));
+        };
+        let receipt = tokio::join!(producer.send(keyed(1)), change).0.unwrap();
+        assert_eq!(receipt.broker(), expected);
+        assert!((20 * SECOND..=21 * SECOND).contains(&receipt.elapsed()), "{receipt:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_broker_of_a_rolling_restart_has_its_own_ten_minutes() {
+    let (producer, routes) = started(|it| it).await;
+    change(&routes, route("ac")).await;
+    sleep(400 * SECOND).await;
+    change(&routes, route("a")).await;
+    assert_eq!(brokers_of_keys(&producer).await, "a--a--");
+    change(&routes, route("ab")).await;
+    sleep(400 * SECOND).await;
+    assert_eq!(brokers_of_keys(&producer).await, "ab-ab-");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_that_is_down_is_held_and_an_act_of_an_operator_is_not() {
+    let acting = |address: &'static str| {
+        route_with("abc", |it| {
+            it["brokerDatas"][1] =
+                json!({"brokerName": "b", "brokerAddrs": {"0": address}, "enableActingMaster": true});
+            it["queueDatas"][1]["perm"] = 4.into();
+        })
+    };
+    let replica = route_with("abc", |it| it["brokerDatas"][1]["brokerAddrs"] = json!({"1": "b:2"}));
+    let read_only = route_with("abc", |it| it["queueDatas"][1]["perm"] = 4.into());
+    let more_queues = route_with("ac", |it| it["queueDatas"][0]["writeQueueNums"] = 2.into());
+    for (case, steps, expected) in [
+        ("only a replica", &[replica][..], "a-ca-c"),
+        ("a replica acts as the master", &[acting("b:2")], "a-ca-c"),
+        ("the master of such a group is read-only", &[acting("b:1")], "acacac"),
+        ("read-only, then gone", &[read_only, route("ac")], "acacac"),
+        ("returns read-only", &[route("ac"), read_only], "acacac"),
+        ("a new broker", &[route("ac"), route("acd")], "acdacd"),
+        ("another queue count", &[route("ac"), more_queues], "aacaac"),
+    ] {
+        let (producer, routes) = started(|it| it).await;
+        for step in steps {
+            change(&routes, *step).await;
+        }
+        assert_eq!(brokers_of_keys(&producer).await, expected, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_could_have_created_the_topic_and_has_not_is_not_held() {
+    let network = network();
+    let (default, created) = (route("abc"), route("ac"));
+    network.peer("ns:1", move |request, number| match &*text(request, "topic") {
+        "TBW102" => default,
+        _ if number == 0 => answer(17, "no route"),
+        _ => created,
+    });
+    let producer = network.producer().build().unwrap();
+    producer.send(keyed(0)).await.unwrap();
+    sleep(35 * SECOND).await;
+    assert_eq!(brokers_of_keys(&producer).await, "acacac");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_order_configuration_keeps_keys_for_a_new_producer_until_it_is_changed() {
+    let ordered = |order: &'static str| route_with("ac", |it| it["orderTopicConf"] = order.into());
+    let network = network();
+    let (_, routes) = network.changing_name_server(ordered("c:1;b:1;a:1"));
+    let producer = network.producer().build().unwrap();
+    for _ in 0..3 {
+        assert_eq!(brokers_of_keys(&producer).await, "c-ac-a");
+        sleep(400 * SECOND).await;
+    }
+    change(&routes, ordered("c:1;a:1")).await;
+    assert_eq!(brokers_of_keys(&producer).await, "cacaca");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_does_not_wait_for_outages_fails_at_once() {
+    let (producer, routes) = started(|it| it.when_unreachable(WhenUnreachable::Fail)).await;
+    change(&routes, route("ac")).await;
+    let error = producer.send(keyed(1)).await.unwrap_err();
+    assert_absent(&error);
+    assert_eq!(error.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_that_wait_for_an_absent_broker_delay_no_others() {
+    let (producer, routes) = started(|it| it.max_in_flight(Limit { requests: 1, bytes: 1 << 20 })).await;
+    change(&routes, route("ac")).await;
+    let other = async {
+        sleep(MS).await;
+        producer.send(keyed(0)).await.unwrap().elapsed()
+    };
+    let (held, elapsed) = tokio::join!(producer.send(keyed(1)), other);
+    assert_absent(&held.unwrap_err());
+    assert_eq!(elapsed, Duration::ZERO);
+
+    // This is more than all brokers together may have in flight at first.
+    let large = |key| Message::new("orders", vec![0; 200_000]).with_sharding_key(key).unwrap();
+    let began = tokio::time::Instant::now();
+    let held = producer.submit(large("1")).await.unwrap();
+    producer.submit(large("0")).await.unwrap().await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    assert_absent(&held.await.unwrap_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_hold_keys_move_at_once() {
+    let (producer, routes) = started(|it| it.key_hold(Duration::ZERO)).await;
+    change(&routes, route("ac")).await;
+    assert_eq!(brokers_of_keys(&producer).await, "acacac");
+}
