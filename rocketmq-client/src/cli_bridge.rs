@@ -8,7 +8,15 @@ pub mod wrap;
 
 pub use std::sync::MutexGuard;
 
-use crate::{compatibility::Feature, observe::command, protocol::consume::pull, runtime::sync};
+pub use crate::consumer::members::visit::Visitor;
+use crate::{
+    client::Client,
+    compatibility::Feature,
+    consumer::{MessageFilter, members::visit},
+    observe::command,
+    protocol::consume::pull,
+    runtime::sync,
+};
 
 /// The remark with which a broker refuses to let another group pull a retry topic.
 pub const FOREIGN_RETRY_TOPIC: &str = pull::FOREIGN_RETRY_TOPIC;
@@ -39,6 +47,17 @@ pub fn fill_all(text: &str, values: &[(&str, Option<&str>)]) -> String {
 /// Applies `change` to each `rmq` command that `text` quotes in backticks.
 pub fn map_commands(text: &str, change: impl Fn(&str) -> String) -> String {
     command::map_commands(text, change)
+}
+
+/// Says why a member of `group` or the `visitor` would wait for the other, if the visitor read `topic`.
+pub async fn member_conflict(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    filter: &MessageFilter,
+    visitor: Visitor,
+) -> Option<String> {
+    visit::conflict(&client.0, group, topic, filter, visitor).await
 }
 
 /// The version-dependent broker features that `rmq doctor` reports, each with the release that introduced it.

@@ -46,7 +46,7 @@ use crate::{
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Client(Arc<ClientCore>);
+pub struct Client(pub(crate) Arc<ClientCore>);
 
 impl Client {
     /// Returns a builder for a new client.

@@ -19,6 +19,7 @@ mod filter;
 mod flow;
 mod group;
 mod long_poll;
+pub(crate) mod members;
 mod offsets;
 mod pop;
 mod pull;

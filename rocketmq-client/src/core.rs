@@ -127,6 +127,7 @@ impl ClientCore {
             transport: transport.clone(),
             routes: routes.clone(),
             other_members,
+            subscriptions: subscriptions.clone(),
             log: log.clone(),
             client_id: identity.client_id().into(),
         };

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "slow")]
 mod compacted_topics;
+pub(crate) mod conflicts;
 #[cfg(feature = "slow")]
 mod expired_messages;
 mod failed_messages;

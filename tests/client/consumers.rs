@@ -2,6 +2,7 @@
 
 pub(crate) mod batch_limits;
 mod compacted_topics;
+mod conflicts;
 mod failed_batches;
 mod failed_messages;
 mod failure_bursts;

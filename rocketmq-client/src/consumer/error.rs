@@ -119,6 +119,19 @@ pub enum ReceiveError {
         /// The hook's error message, or how long the hook has been running.
         reason: Arc<str>,
     },
+    /// The consumer reads nothing of a topic, because it would take messages from another member of its
+    /// group. It continues by itself once that member has left. Only the
+    /// [status](crate::ConsumerStatus::conflicts) has this error.
+    #[error("{topic} is not read because of the member {}: {reason}", Excerpt::text(member))]
+    #[non_exhaustive]
+    MemberConflict {
+        /// The name of the topic.
+        topic: Arc<str>,
+        /// The client id of the other member.
+        member: Arc<str>,
+        /// How that member reads the topic.
+        reason: Arc<str>,
+    },
 }
 
 impl ReceiveError {
@@ -157,7 +170,8 @@ impl ReceiveError {
             Self::Unavailable { .. }
             | Self::NotReadable { .. }
             | Self::NoMaster { .. }
-            | Self::Hook { .. } => false,
+            | Self::Hook { .. }
+            | Self::MemberConflict { .. } => false,
             Self::Route(error) => error.is_permanent(),
             Self::Position { error, .. } => error.is_permanent(),
         }
@@ -173,6 +187,7 @@ impl ReceiveError {
             Self::InvalidOffset { .. } => "RMQ-C17",
             Self::Closed => "RMQ-C10",
             Self::Hook { .. } => "RMQ-C25",
+            Self::MemberConflict { .. } => "RMQ-C30",
             Self::NotReadable { .. } | Self::NoMaster { .. } => "RMQ-C04",
             Self::Proxy { .. } | Self::NoSuchGroup { .. } => "RMQ-C08",
         }
@@ -191,7 +206,8 @@ impl ReceiveError {
             | Self::Closed
             | Self::NotReadable { .. }
             | Self::NoMaster { .. }
-            | Self::Hook { .. } => Stage::Route,
+            | Self::Hook { .. }
+            | Self::MemberConflict { .. } => Stage::Route,
         }
     }
 
@@ -207,7 +223,8 @@ impl ReceiveError {
             | Self::Closed
             | Self::NotReadable { .. }
             | Self::NoMaster { .. }
-            | Self::Hook { .. } => Certainty::NotSent,
+            | Self::Hook { .. }
+            | Self::MemberConflict { .. } => Certainty::NotSent,
         }
     }
 }

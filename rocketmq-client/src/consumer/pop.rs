@@ -103,6 +103,7 @@ use super::{
     },
     error::ReceiveError,
     flow::window::Window,
+    members::gate::Gate,
     offsets::{
         position::QueuePosition,
         start::{GroupStart, StartRule},
@@ -178,13 +179,17 @@ impl PopConsumerBuilder {
         self.check()?;
         let client = &self.client;
         let common = &self.common;
-        let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
+        let reading = common.reading(self.order.method(), None);
+        let subscription = common.subscription(self.order.sharing()).with_reading(Some(reading.clone()));
+        let subscription = client.subscribe(subscription)?;
+        let monitor = ConsumerMonitor::new().topic(common.monitor_settings(client, None));
         let context = HandlerContext::new(client, common);
         let settler = Arc::new(self.settler(&context));
         let poller = Poller {
             closing: settler.closing.clone(),
             settler,
-            monitor: ConsumerMonitor::new().topic(common.monitor_settings(client, None)),
+            gate: Arc::new(Gate::new(reading, monitor.clone())),
+            monitor,
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
             window: Arc::new(Window::new(LeaseBuffer::default(), common.limits, common.prefetch)),

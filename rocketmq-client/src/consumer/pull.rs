@@ -132,9 +132,11 @@ impl PullConsumerBuilder {
     pub fn build(self) -> Result<PullConsumer, BuildError> {
         self.check()?;
         let Self { client, settings, fetch, queues } = self;
-        let subscription = client.subscribe(settings.subscription(Sharing::None))?;
+        let subscription = settings.subscription(Sharing::None);
         let fetcher =
             Fetcher::new(client, vec![settings], fetch, QueueSource { queues: queues.clone(), file: None });
+        let reading = (!fetcher.settings.is_read_only).then(|| fetcher.topics[0].gate.reading.clone());
+        let subscription = fetcher.client.subscribe(subscription.with_reading(reading))?;
         subscription.report_load(fetcher.monitor().consumer.load());
         fetcher.client.consumers.add(&fetcher);
         let shared = Arc::new(PullShared { fetcher, subscription, queues });
@@ -411,6 +413,7 @@ impl PullConsumer {
     /// Running handlers are allowed to finish, and their results are committed. If a message from `receive`
     /// is acked after the close, only [`commit`](Self::commit) or a shutdown commits it.
     pub fn close(&self) {
+        self.0.shared.subscription.close();
         self.fetcher().close();
     }
 
@@ -426,6 +429,7 @@ impl PullConsumer {
     /// If the future is dropped, the consumer is closed, and commits its offsets in the background.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
+        self.0.shared.subscription.close();
         shut_down(Arc::clone(self.fetcher()), bound).await
     }
 }

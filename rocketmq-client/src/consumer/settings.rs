@@ -32,6 +32,7 @@ use crate::{
         },
         validate,
     },
+    protocol::admin::reading::{ReadMethod, Reading},
 };
 
 #[derive(Clone)]
@@ -41,6 +42,7 @@ pub(crate) struct ConsumerSettings {
     pub(super) topic: Arc<str>,
     pub(super) filter: MessageFilter,
     pub(super) wait_for_topic: bool,
+    pub(super) ignores_members: bool,
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
     pub(super) limits: Size,
@@ -70,6 +72,7 @@ impl ConsumerSettings {
             topic,
             filter: MessageFilter::All,
             wait_for_topic: false,
+            ignores_members: false,
             poll_time: Duration::from_secs(15),
             limits: Size { messages: max_buffered, bytes: 16 << 20 },
             prefetch: Prefetch::Adaptive,
@@ -124,6 +127,21 @@ impl ConsumerSettings {
             (expression_type, expression.into_owned()),
             sharing,
         )
+    }
+
+    /// How a consumer with these settings reads these `queues`, or any queue of the topic.
+    pub(super) fn reading(&self, method: ReadMethod, queues: Option<&[MessageQueue]>) -> Reading {
+        let (expression_type, expression) = self.filter.expression();
+        let name = |queue: &MessageQueue| (queue.broker().into(), queue.id().cast_signed());
+        Reading {
+            topic: self.namespace.qualify(&self.topic).into_owned(),
+            expression_type: expression_type.into(),
+            expression: expression.into_owned(),
+            queues: queues.map(|queues| queues.iter().map(name).collect()),
+            method,
+            is_broadcast: false,
+            waits: !self.ignores_members,
+        }
     }
 
     /// The settings for the monitor of a consumer that reads these `queues`, or all queues of the topic.

@@ -2,6 +2,7 @@
 //!
 //! - `members`, `kept_topics` and `subscriptions` track the client's producers and consumers, and their
 //!   topics.
+//! - `member_lists` and `other_members` keep what brokers have said about the groups' members.
 //! - `desired` derives each broker's desired registration from those and from the routes.
 //! - `broker_task` runs one task per broker, which reconciles the actual registration with the desired one.
 //! - `registrar` sends those tasks' requests.
@@ -14,6 +15,7 @@ mod broker_task;
 mod desired;
 pub(crate) mod group_members;
 mod kept_topics;
+pub(crate) mod member_lists;
 pub(crate) mod members;
 mod other_members;
 mod registrar;

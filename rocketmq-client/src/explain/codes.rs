@@ -11,7 +11,7 @@ pub struct CodeText {
 }
 
 /// All codes in order.
-pub const CODES: [CodeText; 42] = [
+pub const CODES: [CodeText; 43] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -345,5 +345,13 @@ pub const CODES: [CodeText; 42] = [
                   moment. The message was not sent.",
         developer: "Send the message again later. Set `accept_not_durable` if one copy is enough.",
         operator: "Start or repair the replica of the broker that the error names, or check its disk.",
+    },
+    CodeText {
+        code: "RMQ-C30",
+        meaning: "A consumer reads nothing of a topic, because it would take messages from another member of \
+                  its group. That member has a wider filter, or pulls beside a `PopConsumer`.",
+        developer: "Give all members the same filter and the same kind of consumer, or use separate groups.",
+        operator: "This is expected during a deployment, and ends with it. Otherwise stop the member that \
+                   the error names.",
     },
 ];

@@ -403,6 +403,18 @@ pub const EVENTS: &[Event] = &[
         next: "Give all members the same topics, filters and mode, or give each topic its own group.",
     },
     Event {
+        name: "consumer_waits_for_member",
+        title: "a consumer waits, because it would take messages from another member",
+        party: Application,
+        next: "This ends with the deployment. Otherwise give all members the same filter and kind of consumer.",
+    },
+    Event {
+        name: "members_exclude_each_other",
+        title: "two members of a group would take each other's messages",
+        party: Application,
+        next: "Give each filter its own group, or give all members a filter with all the tags.",
+    },
+    Event {
         name: "group_has_rebalancing_members",
         title: "the group has members that assign its queues among themselves",
         party: Application,

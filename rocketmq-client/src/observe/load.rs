@@ -125,13 +125,15 @@ pub enum Bottleneck {
     Broker,
     /// Messages are buffered, but the application is not receiving them.
     Application,
+    /// The consumer [waits for another member](crate::ConsumerStatus::conflicts) of its group to leave.
+    Member,
 }
 
 /// The latest load of a consumer. Cheap to clone.
 pub(crate) type SharedLoad = Arc<Mutex<ConsumerLoad>>;
 
 impl Bottleneck {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Unknown,
         Self::Nothing,
         Self::Handlers,
@@ -145,6 +147,7 @@ impl Bottleneck {
         Self::HandOver,
         Self::Broker,
         Self::Application,
+        Self::Member,
     ];
 
     /// The stable name used in logs, metrics and JSON, such as `rate-limit`.
@@ -164,6 +167,7 @@ impl Bottleneck {
             Self::HandOver => "hand-over",
             Self::Broker => "broker",
             Self::Application => "application",
+            Self::Member => "member",
         }
     }
 
@@ -255,6 +259,7 @@ impl fmt::Display for ConsumerLoad {
             Bottleneck::Message => f.write_str("a message hangs or keeps failing"),
             Bottleneck::Failures => write!(f, "{} of {} attempts have failed", self.failed, self.ended()),
             Bottleneck::Hook => f.write_str("a queue waits for a hook of the application"),
+            Bottleneck::Member => f.write_str("it would take messages from another member, and waits"),
             Bottleneck::HandOver => f.write_str("a queue is being handed over"),
             Bottleneck::Broker => f.write_str("it waits for a broker or the link"),
             Bottleneck::Application => {

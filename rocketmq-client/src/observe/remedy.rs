@@ -53,6 +53,9 @@ impl Bottleneck {
             Self::Failures => {
                 "Read the handler's errors in the log, and repair what it depends on. Then look at `rmq dlq list --group GROUP`."
             }
+            Self::Member => {
+                "Give all members the same filter and kind of consumer: the log names the other member."
+            }
             Self::Hook => "Repair choose_start or before_release: the log has the error.",
             Self::HandOver => {
                 "Wait for the deployment to end. If it lasts, `rmq doctor --group GROUP` names the queues that are locked."

@@ -196,7 +196,7 @@ pub(crate) fn tags_of(expression: &str) -> impl Iterator<Item = &str> {
 
 /// Normalizes a filter for comparison, ignoring the order of tags and the spaces around them.
 pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, BTreeSet<&'a str>) {
-    match (language, expression.trim()) {
+    match (language, expression.trim_matches(|it| it <= ' ')) {
         ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),
         ("" | "TAG", tags) => ("TAG", tags_of(tags).collect()),
         (language, expression) => (language, BTreeSet::from_iter([expression])),

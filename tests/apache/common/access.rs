@@ -71,6 +71,12 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     assert_creates_no_topic(&client, "User:alice has no permission to access Topic:new").await;
     let consumer = |group| from_start(&client, group, "open").build().expect("the settings are valid");
     next(&consumer("readers")).await.ack().await.unwrap_or_else(|error| panic!("{error}"));
+    // This user may not ask the members of the group, so the second consumer reads without an answer.
+    let (first, second) = (consumer("entitled"), client_of(&cluster, ("alice", "alicesecret")));
+    first.start().await.unwrap_or_else(|error| panic!("{error}"));
+    let second = from_start(&second, "entitled", "open").build().expect("the settings are valid");
+    next(&second).await.ack().await.unwrap_or_else(|error| panic!("{error}"));
+    drop((first, second));
     let error = refusal(&consumer("others")).await;
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");

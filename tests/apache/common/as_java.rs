@@ -24,8 +24,9 @@ type Program = (&'static str, &'static [Situation]);
 const COMMON: Program = ("Requests", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
 const OF_FIVE: Program = ("RequestsOfFive", &[Timer, Pop, Checks]);
 /// Java's clients do not send these. This client uses them to read a topic's settings before a change, to
-/// read statistics when a consumer starts, and on 4.x to tell offset 0 from no offset.
-const ONLY_OURS: [i32; 5] = [21, 351, 202, 208, 303];
+/// read statistics when a consumer starts, to ask the other members of a group, and on 4.x to tell offset 0
+/// from no offset.
+const ONLY_OURS: [i32; 6] = [21, 351, 202, 208, 303, 307];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_difference_from_the_requests_of_version_five_is_documented() {

@@ -1,11 +1,15 @@
 //! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its
 //! `PopConsumer`.
 
-use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, OnceLock},
+    time::Duration,
+};
 
 use rocketmq_client::{Client, MessageFilter, QueuePosition};
-use rocketmq_tests::apache::Cluster;
-use serde_json::Value;
+use rocketmq_tests::{any_consumer::AnyConsumer, apache::Cluster};
+use serde_json::{Value, json};
 use tokio::{
     process::Command,
     sync::watch,
@@ -13,7 +17,11 @@ use tokio::{
 };
 
 use crate::{
-    group::settings::next,
+    consumers::conflicts::{conflict, run},
+    group::{
+        java_member::java_member,
+        settings::{eventually, next, started},
+    },
     pop::basics::PATIENCE,
     support::{
         consumer_cases::{Case, Kind, cases, for_all},
@@ -92,6 +100,77 @@ async fn rmq_takes_nothing_from_a_running_group_while_it_does_not_ack() {
         assert_eq!(case.committed().await, [Some(0); 2], "{options}");
     }
     case.receive_all(&consumer, &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_change_to_pop_loses_neither_the_buffer_of_a_member_nor_its_held_pulls() {
+    let case = case("rolling");
+    let member = case.client().group_consumer(&*case.name).subscribe(&*case.name, MessageFilter::All);
+    let member = started(member.start(QueuePosition::Earliest).poll_time(Duration::from_secs(3))).await;
+    let consumer = case.started(case.consumer(&case.client())).await;
+    // The member buffers these messages, and processes none.
+    let mut sent = case.send(20).await;
+    next(&member).await.release();
+    let handled = run(&consumer);
+    sleep(Duration::from_secs(2)).await;
+    let (reason, status) = (conflict(&consumer), consumer.status());
+    member.shutdown(BUDGET).await;
+    sent.extend(case.send(3).await);
+    all_handled(&handled, &sent).await;
+    assert!(
+        reason.is_some_and(|reason| reason.contains(member.member_id())) && status.is_ready(),
+        "{status:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "slow")]
+async fn a_rolling_change_to_pop_loses_nothing_that_java_has_pulled() {
+    let case = case("after-java");
+    let mut java = java_member(cluster(), &case.name, &[&case.name, "*"]);
+    let consumer = case.started(case.consumer(&case.client())).await;
+    let stuck = (0..20).map(|_| rocketmq_client::Message::new(&*case.name, "stuck"));
+    let mut sent = crate::pop::basics::send(&case.client(), stuck).await;
+    sleep(Duration::from_secs(2)).await;
+    let handled = run(&consumer);
+    sleep(Duration::from_secs(2)).await;
+    let reason = conflict(&consumer);
+    java.kill().unwrap();
+    sent.extend(case.send(3).await);
+    // Java does not report how long its pulls are held.
+    sleep(Duration::from_secs(30)).await;
+    all_handled(&handled, &sent).await;
+    assert!(reason.is_some_and(|reason| reason.contains("0.0.0.0@")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_waits_for_java_only_in_the_topic_that_java_pulls() {
+    let [popped, pulled] = ["java-pops", "java-pulls"].map(case);
+    let group = "java-by-broker";
+    let mode = json!({ "topic": popped.name, "consumerGroup": group, "mode": "POP", "popShareQueueNum": 0 });
+    cluster().request(0, 401, &[], &mode.to_string()).unwrap();
+    let _java = java_member(cluster(), group, &[&pulled.name, "*", &popped.name, "*"]);
+    let [reading, waiting] = [&popped, &pulled].map(|case| {
+        let builder = case.client().pop_consumer(group, &*case.name).poll_time(Duration::from_secs(1));
+        AnyConsumer::Pop(builder.build().unwrap())
+    });
+    let (handled, _) = (run(&reading), run(&waiting));
+    eventually(|| conflict(&waiting).ok_or("no conflict")).await;
+    let receive = async {
+        while handled.lock().unwrap().is_empty() {
+            popped.send(5).await;
+        }
+    };
+    timeout(PATIENCE, receive).await.expect("a message beside Java's POP member");
+    assert_eq!(conflict(&reading), None);
+}
+
+async fn all_handled(handled: &Mutex<BTreeSet<String>>, sent: &BTreeSet<String>) {
+    eventually(|| match sent.difference(&handled.lock().unwrap()).count() {
+        0 => Ok(()),
+        missing => Err(format!("{missing} of {} are missing", sent.len())),
+    })
+    .await;
 }
 
 /// A topic with two queues, and a group.

@@ -52,6 +52,7 @@ pub(crate) const SEND_BACK: i32 = 36;
 pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
 pub(crate) const CONNECTIONS: i32 = 203;
+pub(crate) const RUNNING_INFO: i32 = 307;
 pub(crate) const ASSIGNMENT: i32 = 400;
 pub(crate) const BROKER_CONFIG: i32 = 26;
 pub(crate) const RUNTIME_INFO: i32 = 28;
@@ -86,6 +87,8 @@ pub(crate) struct Brokers {
     pub(crate) members: Registrations,
     /// Members that all brokers list, and that do nothing.
     pub(crate) other_members: Vec<String>,
+    /// The running info of some of those members, by id. No other member can be asked.
+    pub(crate) reports: BTreeMap<String, String>,
     /// The holder and the last renewal, by group and queue.
     pub(crate) locks: BTreeMap<(String, MessageQueue), (String, Instant)>,
     pub(crate) dead_letters: Vec<Record>,
@@ -399,6 +402,10 @@ impl Brokers {
             MEMBERS => return self.list_members(server, request),
             // The model keeps neither the subscriptions of members nor the mode of the group.
             CONNECTIONS | ASSIGNMENT => return with_body(json!({})),
+            RUNNING_INFO if self.reports.contains_key(&text(request, "clientId")) => {
+                let body = self.reports[&text(request, "clientId")].clone().into();
+                return Response { body, ..status(0, "") };
+            }
             LOCK | UNLOCK => return self.change_locks(request),
             SEND_BACK => return self.send_back(broker, request),
             SEND if Some(Instant::now()) < self.throttled_until => return status(215, "flow control"),

@@ -31,6 +31,7 @@ use crate::{
         delivery::{handler::context::HandlerContext, retry::RetrySender, state::DeliveryState, unreadable},
         filter::MessageFilter,
         flow::window::Window,
+        members::gate::Gate,
         offsets::{
             position::QueuePosition,
             start::{GroupStart, StartRule},
@@ -41,7 +42,10 @@ use crate::{
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
-    protocol::consume::pull::{PullRequest, TOOLS_GROUP},
+    protocol::{
+        admin::reading::{ReadMethod, Reading},
+        consume::pull::{PullRequest, TOOLS_GROUP},
+    },
     runtime::{
         sync::Mutex,
         tasks::{RestartableTask, is_runtime_ending},
@@ -79,6 +83,7 @@ pub(crate) struct Topic {
     pub(crate) settings: ConsumerSettings,
     pub(crate) monitor: TopicMonitor,
     pub(crate) start: GroupStart,
+    pub(crate) gate: Gate,
     pub(crate) context: HandlerContext,
     pub(crate) statistics: TopicStatistics,
     pub(super) ages: TopicAges,
@@ -110,8 +115,10 @@ impl Topic {
         start: GroupStart,
         settings: ConsumerSettings,
         monitor: TopicMonitor,
+        reading: Reading,
     ) -> Self {
         Self {
+            gate: Gate::new(reading, monitor.clone()),
             name: Arc::clone(&settings.topic),
             context: HandlerContext::new(client, &settings),
             statistics: TopicStatistics::new(),
@@ -147,6 +154,7 @@ impl Fetcher {
         let group = Arc::clone(&topics[0].group);
         let ConsumerSettings { limits, prefetch, .. } = topics[0];
         let buffer = Buffer::new(settings.buffer_rules(&topics[0]));
+        let is_broadcast = file.is_some();
         let store =
             Arc::new(OffsetStore::new(Arc::clone(&client), Arc::clone(&group), file, Some(Arc::new(this))));
         let consumer = ConsumerMonitor::new();
@@ -163,7 +171,12 @@ impl Fetcher {
                 queues: queues.clone(),
                 is_stored: settings.commits_by_itself(),
             };
-            Topic::new(&client, GroupStart::new(Arc::clone(&store), monitor.clone(), rule), topic, monitor)
+            let method = ReadMethod::Pull(topic.poll_time.as_millis().try_into().unwrap_or(u32::MAX));
+            let mut reading = Reading { is_broadcast, ..topic.reading(method, queues.as_deref()) };
+            // A read-only consumer moves none of the group's offsets.
+            reading.waits &= !settings.is_read_only;
+            let start = GroupStart::new(Arc::clone(&store), monitor.clone(), rule);
+            Topic::new(&client, start, topic, monitor, reading)
         };
         Self {
             topics: topics.into_iter().map(topic).collect(),

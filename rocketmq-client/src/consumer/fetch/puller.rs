@@ -13,6 +13,7 @@
 //! | has no position yet | finds the start: from the `choose_start` hook, or from the group's offset |
 //! | has a position that is not an offset, such as a time | resolves it to an offset |
 //! | has an SQL filter that is not checked yet | asks the broker to check the filter |
+//! | would take messages from another member | waits at the topic's gate. A response that arrives while the gate is closed is discarded. |
 //! | has a *backlog*, which means that the last response showed more messages | waits for capacity, then pulls through a [`Pipeline`] if that helps, or else once |
 //! | has no known backlog | waits for capacity, then pulls once |
 //!
@@ -317,6 +318,12 @@ impl<'a> Puller<'a> {
             return boxed(self.check_filter()).await;
         }
         self.monitor.positioned();
+        let gate = &queue.topic().gate;
+        if !gate.is_open() {
+            boxed(gate.pass(&self.monitor)).await;
+            // The queue may have been paused meanwhile.
+            return StepEnd::Progress;
+        }
         let backlog = match self.end.take() {
             Some(end) if offset < end => Some(offset..end),
             // The queue has caught up, or its end is not known.
@@ -356,6 +363,10 @@ impl<'a> Puller<'a> {
         if result.is_ok() {
             // Another member may have processed these messages during an outage.
             resets::read_after_outage(queue).await;
+        }
+        if !gate.is_open() {
+            // The offset must not pass the messages that this pull has skipped.
+            return StepEnd::Interrupted;
         }
         self.pull_ended(&target, asked, credit, result).await
     }
@@ -447,7 +458,8 @@ impl<'a> Puller<'a> {
         loop {
             let InOrder { pulled, response, round_trip, credit } =
                 match pipeline.next(&mut self.forecast).await {
-                    Ok(Some(next)) => next,
+                    Ok(Some(next)) if self.queue.topic().gate.is_open() => next,
+                    Ok(Some(_)) => return StepEnd::Interrupted,
                     // The pipeline has run empty, or has met a response that a single pull must handle. A
                     // backlog may remain: `Quiet` causes a pause only if this pipeline has made no progress.
                     Ok(None) => return StepEnd::Quiet,

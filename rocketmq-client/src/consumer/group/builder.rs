@@ -329,6 +329,17 @@ impl GroupConsumerBuilder {
         self
     }
 
+    /// Reads even if that takes messages from another member of the group, as Java's consumers do. **The
+    /// group can then lose messages.** Default: off.
+    ///
+    /// By default, a consumer reads nothing of a topic while another member has a tag that its own filter
+    /// lacks, or has no filter. It stays ready, and its [status](crate::ConsumerStatus::conflicts) names that
+    /// member. A member with an SQL filter, or one that cannot be asked, makes no consumer wait.
+    pub const fn ignore_other_members(mut self) -> Self {
+        self.common.ignores_members = true;
+        self
+    }
+
     /// Waits for topics that do not exist yet, and logs a warning once a minute. By default, `receive` fails
     /// if a topic is missing.
     pub const fn wait_for_topic(mut self) -> Self {

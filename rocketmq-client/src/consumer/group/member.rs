@@ -30,9 +30,10 @@ use crate::{
             fetcher::{Fetcher, QueueSource, Topic},
         },
         long_poll::{MIN_PAUSE, millis},
+        members::survey,
         offsets::{position::QueuePosition, store::OffsetFile},
     },
-    core::{ClientCore, control_options},
+    core::{ClientCore, control_options, registration::member_lists::MemberLists},
     error::{build::BuildError, operation::OperationError},
     message::queue::MessageQueue,
     observe::GroupMetrics,
@@ -66,6 +67,7 @@ pub(super) struct Member {
     /// The deadline at which running handlers are cancelled. `Some` once the member is closed.
     pub(super) stop_at: watch::Sender<Option<Instant>>,
     pub(super) optional_requests: OptionalRequests,
+    pub(super) lists: MemberLists,
     began: OnceLock<SystemTime>,
     state: Mutex<MemberState>,
 }
@@ -138,6 +140,7 @@ impl Member {
             is_divided: watch::Sender::default(),
             stop_at: watch::Sender::default(),
             optional_requests: OptionalRequests::default(),
+            lists: MemberLists::default(),
             began: OnceLock::new(),
             state: Mutex::default(),
             client,
@@ -234,6 +237,13 @@ impl Member {
             // There is no main task that would close the file after the last commit.
             self.close_file();
         }
+    }
+
+    /// Keeps the member from reading a topic while it would take messages from another member. Runs as a
+    /// child of the main task.
+    pub(super) async fn survey_members(self: Arc<Self>) {
+        let gates = self.subscribed().map(|topic| &topic.gate).collect();
+        survey::of_member(&self.client, &self.id, &self.lists, gates).await;
     }
 
     /// Cancels the remaining handlers when `stop_at` is reached. Runs as a child of the main task.

@@ -106,6 +106,9 @@ impl Membership {
                 }
                 Listing::Members(_) | Listing::Incomplete => CONNECTION_CHECK,
             };
+            if let Listing::Members(members) = &listing {
+                self.member.lists.record(&self.peer, members);
+            }
             report(listing);
             if self.comparison.has_newcomer {
                 self.compare().await;

@@ -111,6 +111,17 @@ impl PopConsumerBuilder {
         self
     }
 
+    /// Reads even if that takes messages from another member of the group. **The group can then lose
+    /// messages.** Default: off.
+    ///
+    /// By default, the consumer waits as described at
+    /// [`GroupConsumerBuilder::ignore_other_members`](crate::GroupConsumerBuilder::ignore_other_members). An
+    /// unordered consumer also waits while another member pulls the topic, and for up to 35 s after that.
+    pub const fn ignore_other_members(mut self) -> Self {
+        self.common.ignores_members = true;
+        self
+    }
+
     /// Waits for the topic if it does not exist yet, and logs a warning once a minute. By default, `receive`
     /// fails if the topic is missing.
     ///

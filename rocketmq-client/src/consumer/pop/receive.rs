@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use tokio::{sync::futures::Notified, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +28,7 @@ use crate::{
         delivery::receive::{Batch, DeliverySource, Receiver},
         error::ReceiveError,
         flow::window::Buffered,
+        members::survey,
         status::monitor::TopicMonitor,
     },
     core::{ClientCore, registration::subscriptions::Subscription},
@@ -79,12 +80,15 @@ impl PopShared {
             let resets = follow_resets(Arc::clone(&self.subscription), Offsets::internal(Arc::clone(client)));
             let offsets = Offsets::internal(Arc::clone(client)).unlogged();
             let sampling = boxed(load::run(poller.clone(), offsets));
+            let (client, subscription, gate) =
+                (Arc::clone(client), Arc::clone(&self.subscription), Arc::clone(&poller.gate));
+            let survey = boxed(async move { survey::of_subscription(&client, &subscription, &gate).await });
             poller.running.track_future(receive_from_all(
                 poller.clone(),
                 Arc::clone(starts),
                 self.order,
                 self.stop.clone(),
-                join(resets, sampling),
+                join3(resets, sampling, survey),
             ))
         });
     }

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use crate::{
     compatibility::Feature,
     core::registration::subscriptions::Sharing,
-    protocol::{consume::pop::PopRequest, route::TopicRoute},
+    protocol::{admin::reading::ReadMethod, consume::pop::PopRequest, route::TopicRoute},
 };
 
 /// The order in which messages are received.
@@ -23,6 +23,14 @@ impl DeliveryOrder {
         match self {
             Self::Any => Feature::POP,
             Self::PerQueue => Feature::ORDERED_POP,
+        }
+    }
+
+    /// The requests that this order needs, as other members are told.
+    pub(super) const fn method(self) -> ReadMethod {
+        match self {
+            Self::Any => ReadMethod::Pop,
+            Self::PerQueue => ReadMethod::OrderedPop,
         }
     }
 

@@ -93,7 +93,13 @@ impl Poller {
                 poll_time: monitor.poll_time(usual),
                 messages: credit.messages.max(ordered.as_ref().map_or(0, OrderedQueue::prefetch)),
             };
-            let pause = match self.receive(request, credit, &mut backlog, ordered.as_mut()).await {
+            let received = if self.gate.is_open() {
+                self.receive(request, credit, &mut backlog, ordered.as_mut()).await
+            } else {
+                drop(credit);
+                boxed(self.wait_at_gate(request)).await.map(|()| Duration::ZERO)
+            };
+            let pause = match received {
                 Ok(interval) => {
                     pauses.reset();
                     interval.saturating_sub(last_in_route.elapsed())
@@ -113,6 +119,15 @@ impl Poller {
             };
             self.pause(pause).await;
         }
+    }
+
+    /// Waits while polls would take messages from another member, or until the consumer closes. The start
+    /// position is fixed first, so that the consumer is ready.
+    async fn wait_at_gate(&self, poll: Poll<'_>) -> Result<(), ReceiveError> {
+        poll.starts.position(poll.monitor, poll.peer).await?;
+        poll.monitor.positioned();
+        self.closing.run_until_cancelled(self.gate.pass(poll.monitor)).await;
+        Ok(())
     }
 
     /// Pauses for a broker whose master has not been in the route for `absence`. Breaks if the source is to
@@ -266,7 +281,7 @@ impl Poller {
             // The requests in flight cover the broker's backlog.
             return None;
         }
-        if poll.source.is_ordered() || self.closing.is_cancelled() {
+        if poll.source.is_ordered() || self.closing.is_cancelled() || !self.gate.is_open() {
             return None;
         }
         if settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer {

@@ -58,6 +58,8 @@ pub(super) struct BrokerStarts {
     order: DeliveryOrder,
     /// The position for the requests to each broker, once its offsets are prepared.
     positions: Mutex<HashMap<Arc<str>, Arc<OnceCell<StartPosition>>>>,
+    /// For each broker, the gate's `pulls_seen` at the last rewind.
+    rewound: Mutex<HashMap<Arc<str>, u64>>,
 }
 
 impl BrokerStarts {
@@ -67,7 +69,15 @@ impl BrokerStarts {
         filter: MessageFilter,
         order: DeliveryOrder,
     ) -> Self {
-        Self { group, born_times: BornTimes::default(), settler, filter, order, positions: Mutex::default() }
+        Self {
+            group,
+            born_times: BornTimes::default(),
+            settler,
+            filter,
+            order,
+            positions: Mutex::default(),
+            rewound: Mutex::default(),
+        }
     }
 
     /// Asks all brokers of the topic until each has a position for the group, or refuses it.
@@ -134,19 +144,44 @@ impl BrokerStarts {
         })
     }
 
-    async fn prepare(&self, source: &SourceMonitor, peer: &Peer) -> Result<StartPosition, ReceiveError> {
-        let Settler { routes, topic, .. } = &*self.settler;
+    /// Makes unordered POP continue at the committed offsets: before the first poll, and again if
+    /// `pulls_seen` shows that the consumer has waited for a member that pulls. Cancel safe.
+    pub(super) async fn rewind(
+        &self,
+        source: &SourceMonitor,
+        peer: &Peer,
+        pulls_seen: u64,
+    ) -> Result<(), ReceiveError> {
         let broker = &source.broker;
+        // Ordered POP always continues at the committed offset.
+        if self.order == DeliveryOrder::PerQueue || self.rewound.lock().get(broker) == Some(&pulls_seen) {
+            return Ok(());
+        }
+        let queues = self.queues(broker, peer);
+        if let Some(queue) = queues.first() {
+            let rewound = boxed(pulled::rewind(&self.group.store, peer, &queues)).await;
+            rewound.map_err(|error| position_error(broker, queue, error))?;
+        }
+        self.rewound.lock().insert(Arc::clone(broker), pulls_seen);
+        Ok(())
+    }
+
+    /// The queues of `broker` whose offsets the consumer prepares.
+    fn queues(&self, broker: &str, peer: &Peer) -> Vec<MessageQueue> {
+        let Settler { routes, topic, .. } = &*self.settler;
         let mut queues =
             routes.cached_whole(topic).map(|route| readable_queues(topic, &route)).unwrap_or_default();
         // A proxy will refuse the consumer, and its group should not be left with offsets.
-        queues.retain(|queue| queue.broker() == &**broker && !routes.is_proxy(peer));
+        queues.retain(|queue| queue.broker() == broker && !routes.is_proxy(peer));
+        queues
+    }
+
+    async fn prepare(&self, source: &SourceMonitor, peer: &Peer) -> Result<StartPosition, ReceiveError> {
+        let broker = &source.broker;
+        let queues = self.queues(broker, peer);
         let Some(queue) = queues.first().cloned() else { return Ok(StartPosition::Earliest) };
-        let failed = |error| match error {
-            OffsetError::Operation(error) => ReceiveError::at(broker, error),
-            error => ReceiveError::Position { queue: queue.clone(), error },
-        };
-        let position = match self.group.prepare(queues.clone()).await {
+        let failed = |error| position_error(broker, &queue, error);
+        let position = match self.group.prepare(queues).await {
             Ok(prepared) => {
                 self.check_ends(peer, broker, prepared.used).await.map_err(failed)?;
                 self.group.warn_of_compacted(peer, prepared.unread);
@@ -155,10 +190,6 @@ impl BrokerStarts {
             Err(error) if is_withheld(&error) => self.leave_to_broker(source, peer, &error).await?,
             Err(error) => return Err(failed(error)),
         };
-        // Ordered POP always continues at the committed offset.
-        if self.order == DeliveryOrder::Any {
-            pulled::rewind(&self.group.store, peer, &queues).await.map_err(failed)?;
-        }
         Ok(position)
     }
 
@@ -253,6 +284,14 @@ impl BrokerStarts {
             Ok(_) => Ok(()),
             Err(error) => Err(pop_error(&self.settler, source, peer, error).await),
         }
+    }
+}
+
+/// The error for a failed offset request to `broker`, which has `queue`.
+fn position_error(broker: &Arc<str>, queue: &MessageQueue, error: OffsetError) -> ReceiveError {
+    match error {
+        OffsetError::Operation(error) => ReceiveError::at(broker, error),
+        error => ReceiveError::Position { queue: queue.clone(), error },
     }
 }
 

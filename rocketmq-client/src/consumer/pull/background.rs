@@ -23,6 +23,7 @@ use crate::{
             load, puller, resets,
         },
         long_poll::MAX_BATCH,
+        members::survey,
         route_watcher::RouteWatcher,
     },
     core::registration::subscriptions::Subscription,
@@ -59,6 +60,7 @@ pub(super) async fn run(shared: Arc<PullShared>) {
             assign_all(&shared, &mut tasks),
             follow_resets(&shared),
             warn_of_dropped(fetcher),
+            boxed(survey::of_subscription(&fetcher.client, &shared.subscription, &fetcher.topics[0].gate)),
             boxed(load::run(fetcher, || false))
         )
     };

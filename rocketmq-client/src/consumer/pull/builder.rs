@@ -126,6 +126,18 @@ impl PullConsumerBuilder {
         self
     }
 
+    /// Reads even if that takes messages from another consumer of the group. **The group can then lose
+    /// messages.** Default: off.
+    ///
+    /// By default, the consumer waits as described at
+    /// [`GroupConsumerBuilder::ignore_other_members`](crate::GroupConsumerBuilder::ignore_other_members), but
+    /// only for consumers that may read one of its [`queues`](Self::queues). A [`read_only`](Self::read_only)
+    /// consumer neither waits nor makes others wait.
+    pub const fn ignore_other_members(mut self) -> Self {
+        self.settings.ignores_members = true;
+        self
+    }
+
     /// Waits for the topic to be created if it does not exist, and logs a warning once a minute. By default,
     /// `receive` returns an error for a missing topic.
     ///

@@ -152,6 +152,7 @@ impl ConsumerMonitor {
             settings: Arc::clone(settings),
             has_route: false,
             route_error: None,
+            conflict: None,
             listed: BTreeMap::new(),
         };
         self.state.send_modify(|state| state.topics.push(topic));
@@ -204,6 +205,7 @@ impl ConsumerMonitor {
             has_route: state.topics.iter().all(|topic| topic.has_route),
             route_error: state.topics.iter().find_map(|topic| topic.route_error.clone()),
             brokers: brokers.into_values().collect(),
+            conflicts: state.topics.iter().filter_map(|topic| topic.conflict.clone()).collect(),
             load: self.load.lock().clone(),
             run_error: self.run_error.error.lock().clone(),
         }
@@ -231,13 +233,15 @@ impl ConsumerMonitor {
             .collect()
     }
 
-    /// What keeps a queue from being read at the moment: a hook, or a server.
+    /// What keeps a queue from being read at the moment: another member, a hook, or a server.
     pub(super) fn hindrance(&self) -> Option<Bottleneck> {
         let state = self.state.borrow();
         let errors = || state.active().filter_map(|source| source.error.as_ref());
         let is_unreadable =
             |topic: &TopicState| !topic.has_route || unreadable(&topic.listed).next().is_some();
-        if errors().any(|error| matches!(error, ReceiveError::Hook { .. })) {
+        if state.topics.iter().any(|topic| topic.conflict.is_some()) {
+            Some(Bottleneck::Member)
+        } else if errors().any(|error| matches!(error, ReceiveError::Hook { .. })) {
             Some(Bottleneck::Hook)
         } else if errors().next().is_some() || state.required().any(is_unreadable) {
             Some(Bottleneck::Broker)
@@ -353,6 +357,11 @@ impl TopicMonitor {
                 }
             }
         }
+    }
+
+    /// Records why the consumer waits for another member, or that it no longer does.
+    pub(crate) fn set_conflict(&self, conflict: Option<ReceiveError>) {
+        self.update(|topic| topic.conflict = conflict);
     }
 
     /// Records that each queue of the route has its source.

@@ -39,6 +39,10 @@ pub struct ConsumerStatus {
     /// after a minute's absence from the route, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
+    /// A [`MemberConflict`](ReceiveError::MemberConflict) for each topic that the consumer does not read,
+    /// because it would take messages from another member of its group. The consumer stays
+    /// [ready](Self::is_ready), so that a rolling deployment can end.
+    pub conflicts: Vec<ReceiveError>,
     /// The consumer's recent throughput, lag and bottleneck.
     pub load: ConsumerLoad,
     /// The error that ended the consumer's last [`run`](crate::MessageConsumer::run), after which nothing
@@ -94,11 +98,12 @@ impl ConsumerStatus {
         self.state == ConsumerState::Running && !is_failing && self.run_error.is_none()
     }
 
-    /// Returns the current route and broker errors, or else the [`run_error`](Self::run_error).
+    /// Returns the current route and broker errors and the conflicts, or else the
+    /// [`run_error`](Self::run_error).
     pub fn errors(&self) -> impl Iterator<Item = ReceiveError> {
         let route = self.route_error.clone().map(ReceiveError::Route);
         let brokers = self.brokers.iter().filter_map(|broker| broker.error.clone());
-        let mut current = route.into_iter().chain(brokers).peekable();
+        let mut current = route.into_iter().chain(brokers).chain(self.conflicts.clone()).peekable();
         // While the cause lasts, the run's error would only repeat it.
         let run = if current.peek().is_none() { self.run_error.clone() } else { None };
         current.chain(run)

@@ -17,6 +17,7 @@ use rocketmq_transport::{Code, Peer, PendingRequestOwner, Transport};
 use super::{
     desired::{ClientGroup, Desired},
     other_members::OtherMembers,
+    subscriptions::Subscriptions,
 };
 use crate::{
     cluster::routes::Routes,
@@ -39,6 +40,7 @@ pub(crate) struct Registrar {
     pub(crate) transport: Transport,
     pub(crate) routes: Routes,
     pub(crate) other_members: OtherMembers,
+    pub(crate) subscriptions: Subscriptions,
     pub(crate) log: FailureLogger,
     pub(crate) client_id: Arc<str>,
 }
@@ -105,15 +107,15 @@ impl Registrar {
     /// notify them of new members either.
     pub(super) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
         let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
-        let members = match operation::call(
-            &self.transport,
-            broker,
-            &request,
-            Bytes::new(),
-            control_options(),
-        )
-        .await
-        {
+        let listed =
+            operation::call(&self.transport, broker, &request, Bytes::new(), control_options()).await;
+        for subscription in self.subscriptions.of_group(group) {
+            // The other members need not register at a broker that lacks the topic.
+            if self.routes.brokers(&subscription.topic).iter().any(|known| known.peer == *broker) {
+                subscription.members.record_result(broker, &listed);
+            }
+        }
+        let members = match listed {
             Ok(members) => members,
             Err(error) => {
                 tracing::debug!(peer = %broker, group = &**group, %error, "the members of a group are not known");

@@ -12,12 +12,13 @@ use std::{
 
 use tokio::sync::{Notify, watch};
 
+use super::member_lists::MemberLists;
 use crate::{
     error::build::BuildError,
     message::{namespace::Namespace, queue::MessageQueue},
     observe::load::SharedLoad,
     protocol::{
-        admin::running_info::RunningInfo,
+        admin::{reading::Reading, running_info::RunningInfo},
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
@@ -31,7 +32,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) group: Arc<str>,
-    topic: Arc<str>,
+    pub(super) topic: Arc<str>,
     /// The filter: tags separated by `||`, or `*` for every message.
     expression: String,
     /// The language of the filter.
@@ -44,6 +45,10 @@ pub(crate) struct Subscription {
     was_reset: Notify,
     created: SystemTime,
     load: OnceLock<SharedLoad>,
+    /// What the other members are told about the consumer. `None` if it does not affect them.
+    reading: Option<Reading>,
+    /// The members of the group, as the brokers of the topic have listed them.
+    pub(crate) members: MemberLists,
 }
 
 /// How the consumers of a group divide the messages of a topic.
@@ -75,7 +80,18 @@ impl Subscription {
             was_reset: Notify::new(),
             created: wall_clock(),
             load: OnceLock::new(),
+            reading: None,
+            members: MemberLists::default(),
         }
+    }
+
+    pub(crate) fn with_reading(self, reading: Option<Reading>) -> Self {
+        Self { reading, ..self }
+    }
+
+    /// How the consumer reads, unless it is closed.
+    fn reading(&self) -> Option<&Reading> {
+        self.reading.as_ref().filter(|_| !self.is_closed.load(Relaxed))
     }
 
     /// Makes `load` a part of the running info of the group.
@@ -137,6 +153,15 @@ impl Subscriptions {
         self.0.borrow().iter().map(|subscription| subscription.group.clone()).collect()
     }
 
+    pub(super) fn of_group(&self, group: &str) -> Vec<Arc<Subscription>> {
+        self.0.borrow().iter().filter(|subscription| *subscription.group == *group).cloned().collect()
+    }
+
+    /// How the open consumers of `group` read.
+    pub(crate) fn readings(&self, group: &str) -> Vec<Reading> {
+        self.of_group(group).iter().filter_map(|subscription| subscription.reading().cloned()).collect()
+    }
+
     pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
         self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
     }
@@ -162,6 +187,7 @@ impl Subscriptions {
         let mut consumers = self.0.borrow().clone();
         consumers.retain(|it| namespace.qualify(&it.group) == group);
         let mut info = RunningInfo::new(registered, consumers.first()?.created);
+        Reading::report(consumers.iter().filter_map(|it| it.reading()), &mut info);
         let loads = Vec::from_iter(
             consumers.iter().filter_map(|it| Some((&it.topic, it.load.get()?.lock().clone()))),
         );

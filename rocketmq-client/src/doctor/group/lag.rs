@@ -58,6 +58,7 @@ pub(super) fn why_stuck(queue: &MessageQueue, load: &ConsumerLoad) -> Option<Pro
         Bottleneck::Pause
         | Bottleneck::Failures
         | Bottleneck::Hook
+        | Bottleneck::Member
         | Bottleneck::Broker
         | Bottleneck::Application => explained,
         Bottleneck::Unknown

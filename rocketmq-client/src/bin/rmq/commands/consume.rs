@@ -4,6 +4,7 @@ mod ack_line;
 pub(super) mod args;
 mod group;
 mod history;
+mod members;
 mod output;
 mod pop;
 mod pull;
@@ -45,6 +46,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
     let interrupt = signals::interrupts()?;
     let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     let client = &client(&args.connect)?;
+    interrupt.run_until_cancelled(members::check(client, &args)).await.transpose()?;
     match args.mode {
         ModeArg::Pop => consume(PopSource::new(client, &args, ack_writer)?, client, &args, &interrupt).await,
         ModeArg::Pull => consume(PullSource::new(client, &args)?, client, &args, &interrupt).await,

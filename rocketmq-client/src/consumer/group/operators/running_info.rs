@@ -11,8 +11,9 @@ use crate::{
         group::member::Member,
         long_poll::millis,
     },
-    protocol::admin::running_info::{
-        MemberOffsets, QueueProgress, REPORTS_RESETS, RunningInfo, awaited_key, reset_key,
+    protocol::admin::{
+        reading::Reading,
+        running_info::{MemberOffsets, QueueProgress, REPORTS_RESETS, RunningInfo, awaited_key, reset_key},
     },
     runtime::system::unix_time,
 };
@@ -46,6 +47,7 @@ pub(super) fn running_info(member: &Member) -> RunningInfo {
     info.set("orderedBy", order);
     info.set("runningHandlers", member.fetcher.deliveries.handlers.len());
     info.set(REPORTS_RESETS, true);
+    Reading::report(member.subscribed().map(|topic| &topic.gate.reading), &mut info);
     for (queue, reset) in of_queues(member, |queue| Some((member.queue_name(&queue.name), queue.last_reset?)))
     {
         info.set(reset_key(&queue), format!("{},{}", reset.offset, reset.at.elapsed().as_millis()));

@@ -1,4 +1,4 @@
-//! Rewinds a group's pull position to its committed offset before a POP consumer starts.
+//! Rewinds a group's pull position to its committed offset before a POP consumer begins to poll.
 //!
 //! A broker notes how far each group has pulled. With `popConsumerKVServiceEnable`, unordered POP continues
 //! there and not at the committed offset. So it would skip what an earlier consumer of the group had in its

@@ -66,6 +66,8 @@ pub(super) struct TopicState {
     /// Whether the sources of a route were added. Until then, a lack of sources does not mean readiness.
     pub(super) has_route: bool,
     pub(super) route_error: Option<RouteError>,
+    /// Why the consumer waits for another member. It does not affect readiness.
+    pub(super) conflict: Option<ReceiveError>,
     /// The brokers in the route, and whether the topic can be read there.
     pub(super) listed: BTreeMap<Arc<str>, ReadAccess>,
 }

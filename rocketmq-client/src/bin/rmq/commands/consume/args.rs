@@ -82,6 +82,11 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
     pub(crate) sql: Option<String>,
 
+    /// Runs even beside members of the group that have another filter, or that pull while others use POP. The
+    /// group can then lose messages, and its members may wait until the command ends
+    #[arg(long)]
+    pub(crate) ignore_other_members: bool,
+
     /// Maximum size of a compressed body after decompression. A larger message is reported on standard error
     /// as unreadable. In pull and group mode it is then skipped, and the exit code is 1
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20, value_parser = values::bytes)]

@@ -35,6 +35,7 @@ impl GroupSource {
             builder = builder.broadcast(file);
         }
         let builder = if args.ordered { builder.ordered() } else { builder };
+        let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| match error {
             BuildError::OffsetFile { .. } => CommandError::failed(error),

@@ -41,6 +41,7 @@ impl PopSource {
             .max_body_bytes(args.max_body_bytes)
             .on_unreadable(|error| warn_of_unreadable(error, "this attempt has failed"))
             .poll_time(POLL_TIME);
+        let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
         Ok(Self { consumer, settlement: Settlement::new(args.ack, writer) })

@@ -35,6 +35,7 @@ impl PullSource {
             .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
         let builder = if let Some(from) = args.from { builder.start(position(from)) } else { builder };
+        let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let acks = args.ack != AckArg::None;
         let (builder, replacement) =

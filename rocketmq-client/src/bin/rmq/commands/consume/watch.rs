@@ -46,7 +46,8 @@ impl StatusWatch {
                 .brokers
                 .iter()
                 .map(|broker| (name(broker), broker.error.as_ref().map(ToString::to_string)));
-            for (peer, error) in brokers.chain([route]) {
+            let conflict = ("the topic".to_owned(), status.conflicts.first().map(ToString::to_string));
+            for (peer, error) in brokers.chain([route, conflict]) {
                 if let Some(error) = error {
                     let due = failing.entry(peer).or_insert(Some(now + WARN_AFTER));
                     if due.take_if(|due| *due <= now).is_some() {
