@@ -187,10 +187,12 @@ impl DeliverySource for PopShared {
     }
 
     fn put_back(&self, deliveries: Vec<Delivery>) {
-        let leased = deliveries
-            .iter()
-            .map(|it| Leased::new(it.message().clone().into(), it.lease().clone()))
-            .collect();
+        let leased = |it: &Delivery| Leased::new(it.message().clone().into(), it.lease().clone());
+        let mut leased = Vec::from_iter(deliveries.iter().map(leased));
+        if self.order == DeliveryOrder::PerQueue && !leased.is_empty() {
+            // The batch stays one entry, or several receivers would get messages of its queue at once.
+            leased[0].following = leased.split_off(1);
+        }
         self.poller.release(self.poller.window.update(|buffer| buffer.put_back(leased)));
     }
 
