@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_client::Message;
+use rocketmq_client::{Message, MessageQueue};
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::sleep;
 
@@ -334,5 +334,61 @@ async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_
             sleep(SECOND).await;
         }
         assert_eq!(processed.offsets(), Vec::from_iter(1..=40), "restricted: {is_restricted}");
+    }
+}
+
+/// Lets a consumer pull ten messages, which the periodic check covers, and then ten that it does not.
+async fn with_unchecked_messages(cluster: &Cluster, host: &Host, is_member: bool) -> Processed {
+    let processed = Processed::by(host, is_member, Duration::ZERO).await;
+    sleep(12 * SECOND).await;
+    cluster.fill(&queue(0), 10);
+    sleep(SECOND / 10).await;
+    assert_eq!(processed.take().len(), 20);
+    processed
+}
+
+/// Replaces the last ten of 20 messages by 15 new ones.
+fn lose_ten(cluster: &Cluster) {
+    cluster.brokers().queue(&queue(0)).records.truncate(10);
+    cluster.fill(&queue(0), 15);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_check_is_made_later_for_the_last_message_even_if_the_periodic_one_is_behind() {
+    for is_member in [true, false] {
+        let cluster = cluster(1, 10);
+        let host = cluster.host();
+        let processed = with_unchecked_messages(&cluster, &host, is_member).await;
+        host.fail(OFFSET_AT_TIME, Fault::Refuse(2, "busy"));
+        cluster.brokers().refuses_checks = true;
+        cluster.brokers().stop_master("a");
+        sleep(SECOND).await;
+        lose_ten(&cluster);
+        cluster.brokers().restart_master("a");
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.take(), Vec::from_iter(20..25), "member: {is_member}");
+        cluster.brokers().refuses_checks = false;
+        sleep(30 * SECOND).await;
+        assert_eq!(processed.take(), Vec::from_iter(10..25), "member: {is_member}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_periodic_check_that_reaches_another_broker_hides_no_loss() {
+    for is_member in [true, false] {
+        let cluster = cluster(1, 10);
+        // Broker b has an empty queue with the same id, and is not in the consumer's route.
+        cluster.fill(&MessageQueue::new("orders", "b", 0), 0);
+        cluster.brokers().broker_mut("b").is_unlisted = true;
+        let host = cluster.host();
+        let processed = with_unchecked_messages(&cluster, &host, is_member).await;
+        host.path().redirects = [("ns:1", None), ("a:1", Some("b:1"))].into();
+        host.cut();
+        sleep(20 * SECOND).await;
+        lose_ten(&cluster);
+        host.path().redirects.clear();
+        host.cut();
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.take(), Vec::from_iter(10..25), "member: {is_member}");
     }
 }

@@ -13,8 +13,8 @@
 //!
 //! The fourth check catches a topic that is recreated and grows past the old offset during a single pull, in
 //! which case no request fails. The queues at one broker [make this check together](super::topic_age). The
-//! puller acts on a response only after its server's [`identity`] is verified. The fourth check does not
-//! verify the server, and leaves it to the puller to confirm a loss.
+//! puller acts on a response only after its server's [`identity`] is verified, and so does the fourth
+//! check with a message that it rereads.
 //!
 //! In the first case, the queue resumes at the oldest stored message. Otherwise it resumes at the first
 //! message stored after the lost one. If no message of the queue is known yet, [`first_after_outage`]
@@ -23,15 +23,15 @@
 //!
 //! # The periodic check
 //!
-//! [`KnownMessages`] marks two of the pulled messages, `checked` and `last`. A seek clears both. Each round
-//! of [`LossWatch::run`] acts on their state:
+//! [`KnownMessages`] marks two of the pulled messages, `checked` and `last`, and a third as `unread` if the
+//! broker refuses to return it. A seek clears all. Each round of [`LossWatch::run`] acts on their state:
 //!
 //! | state | the round | afterwards |
 //! |---|---|---|
 //! | no message is known | reads the message before the pull offset, once per seek | both marks are at that message |
+//! | `unread` is set | rereads that message | `unread` is cleared; after a loss, both marks go back to that message |
 //! | `checked` is `last` | does nothing | a pull advances `last`, and `checked` too unless the topic may be new |
 //! | `checked` is behind `last` | [searches by time](Search), and rereads `checked` unless that rules out a loss | `checked` advances to `last`; after a loss, `last` goes back to `checked` |
-//! | `needs_read` is set | rereads `checked` | the same, and the flag is cleared |
 //!
 //! The periodic check never repositions the queue. It breaks contact, so that the puller finds the third
 //! sign.
@@ -108,9 +108,10 @@ struct KnownMessages {
     /// If the queue still contains it, the topic was not recreated, since that removes all messages. A crash
     /// can remove just the later ones, but it also breaks contact, so `before_pull` rereads `last`.
     checked: Option<StoredMessage>,
-    /// Whether the broker refused the check before a pull. The periodic check must then reread `checked`; a
-    /// search by time is not enough. It is never set while `last` is `None`.
-    needs_read: bool,
+    /// The message that `before_pull` could not reread, because the broker refused. The periodic check must
+    /// reread it instead; a search by time is not enough. A further refusal does not replace it, since a
+    /// later message may have been stored after the loss.
+    unread: Option<StoredMessage>,
     /// The server and the time of the last response, if no request has failed since.
     last_response: Option<(Peer, Instant)>,
 }
@@ -184,7 +185,7 @@ impl<'a> LossWatch<'a> {
             // A recreated queue starts at offset 0. Before the first messages, there was nothing to lose.
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
             // If there is a doubt, the mark stays behind until the periodic check has removed it.
-            if !is_new_queue_possible && !known.needs_read {
+            if !is_new_queue_possible {
                 known.checked = Some(last);
             }
             known.last = Some(last);
@@ -237,7 +238,7 @@ impl<'a> LossWatch<'a> {
         match boxed(reread(target, last)).await {
             Err(error @ OperationError::Answer { .. }) => {
                 // The broker's cold-data flow control refuses only old messages, and must not delay new ones.
-                self.known.lock().needs_read = true;
+                self.known.lock().unread.get_or_insert(last);
                 let Queue { fetcher, name, .. } = self.queue;
                 if fetcher.client.log.is_first_of("read again", name.broker()) {
                     tracing::warn!(
@@ -378,7 +379,7 @@ impl LossWatch<'_> {
                     Remembered::Done => known.seek,
                     Remembered::NotYet => None,
                 };
-            } else if known.checked != known.last || known.needs_read {
+            } else if known.checked != known.last || known.unread.is_some() {
                 boxed(self.check(known, &mut searches)).await;
             }
             sleep(LOSS_CHECK_INTERVAL).await;
@@ -420,12 +421,12 @@ impl LossWatch<'_> {
         Remembered::Done
     }
 
-    /// Checks whether the queue still contains `before.checked`, and interrupts the puller if not. A check
-    /// without a usable result changes nothing, so the next round repeats it.
+    /// Checks whether the queue still contains `before.unread`, or else `before.checked`, and interrupts the
+    /// puller if not. A check without a usable result changes nothing, so the next round repeats it.
     async fn check(&self, before: KnownMessages, searches: &mut SearchBackoff) {
-        let Some(checked) = before.checked else { return };
+        let Some(checked) = before.unread.or(before.checked) else { return };
         let Some(master) = PullTarget::master(self.queue) else { return };
-        let search = if before.needs_read || Instant::now() < searches.next {
+        let search = if before.unread.is_some() || Instant::now() < searches.next {
             Search::Skipped
         } else {
             search_by_time(&master, checked, &before).await
@@ -439,11 +440,13 @@ impl LossWatch<'_> {
             }
             // Only the message itself can tell.
             Search::Inconclusive | Search::Skipped | Search::Unserved(_) => {
-                match reread(&master, checked).await {
-                    Ok(LossCheck::Passed) => false,
-                    Ok(LossCheck::Lost(_)) => true,
-                    Err(_) => return,
+                let sent = Instant::now();
+                let Ok(result) = reread(&master, checked).await else { return };
+                if !identity::trusts_pulls(&master, sent).await {
+                    // A false loss would move `last` back, and so hide a real loss of later messages.
+                    return;
                 }
+                matches!(result, LossCheck::Lost(_))
             }
         };
         let Queue { fetcher, name, .. } = self.queue;
@@ -463,14 +466,9 @@ impl LossWatch<'_> {
             // There was a seek during the check, so the result is stale.
             return;
         }
-        if before.needs_read {
-            // This check stands in for the refused read of `last`. If `checked` was already behind `last`
-            // then, a crash that removed only messages between the two is not detected. The refusal's warning
-            // is the only sign of that.
-            //
-            // Clearing the flag also forgets a further refusal during this check. A refusal during a check
-            // that began without the flag is left to the next round.
-            known.needs_read = false;
+        if before.unread.is_some() {
+            // A refusal during a check of `checked` is left to the next round.
+            known.unread = None;
         }
         if is_lost {
             // The puller does the recovery: without contact, its next pull first rereads `last`.
@@ -479,7 +477,7 @@ impl LossWatch<'_> {
             known.last_response = None;
             drop(known);
             self.queue.update(QueueState::interrupt);
-        } else if known.checked == before.checked {
+        } else if before.unread.is_none() && known.checked == before.checked {
             // No pull has moved the mark meanwhile. Messages pulled during the check are left to the next
             // round.
             known.checked = before.last;
