@@ -201,19 +201,20 @@ async fn messages_that_have_expired_only_at_an_old_replica_are_read_from_the_mas
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn without_a_master_the_expired_messages_of_an_old_replica_are_passed_and_reported() {
-    for expired in [10, 5_000] {
-        let log = LogSink::install();
-        let cluster = after_expiry(Some(VERSION_4_9_7), expired, 2);
-        cluster.brokers().broker_mut("a").has_replica = true;
-        cluster.brokers().broker_mut("a").is_master_down = true;
-        let builder = cluster.host().client().build().unwrap().pull_consumer(GROUP, "orders");
-        let consumer = builder.start(QueuePosition::Earliest).read_only().build().unwrap();
-        assert_eq!(ack_rest(&consumer).await, [expired, expired + 1]);
-        assert_eq!(consumer.shutdown(SECOND).await.skipped, expired as u64);
-        assert_eq!(values(&log, "position_changed", "cause"), ["deleted"]);
-    }
+test_for!([group, pull]: messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_master);
+
+async fn messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_master<C: Kind>() {
+    let cluster = after_expiry(Some(VERSION_4_9_7), 0, 20);
+    cluster.brokers().queue(&queue(0)).replica_first = Some(18);
+    cluster.brokers().queue(&queue(0)).replica_committed = Some(4);
+    cluster.brokers().broker_mut("a").has_replica = true;
+    cluster.brokers().broker_mut("a").is_master_down = true;
+    let consumer = C::at(&cluster, Settings::default());
+    timeout(2 * MINUTE, consumer.receive()).await.expect_err("no message after the gap");
+    assert!(format!("{:?}", consumer.status()).contains("NoMaster"), "{:?}", consumer.status());
+    cluster.brokers().broker_mut("a").is_master_down = false;
+    sleep(MINUTE).await;
+    assert_eq!(ack_rest(&consumer).await, Vec::from_iter(4..20));
 }
 
 /// Version 5 has compacted topics, whose offsets have gaps even without a filter.

@@ -165,11 +165,7 @@ impl<'a> PullTarget<'a> {
         );
         let (status, response) = request.read_response(&completed.response)?;
         let reported = completed.response.require("minOffset").unwrap_or(response.min_offset);
-        let first = match self.queue.master() {
-            Some(_) => response.min_offset.max(reported),
-            // No other server can be read, so the replica may pass over expired messages that it still lists.
-            None => reported,
-        };
+        let first = response.min_offset.max(reported);
         // A replica may lack messages that its master has, and then returns a next offset that skips them.
         let has_offset = (first..=response.max_offset).contains(&offset);
         Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))
