@@ -53,6 +53,12 @@ impl ServerVersion {
         matches!(self.release(), Some(Release(..5, ..)))
     }
 
+    /// Whether a search by time can be wrong if the server keeps its queues in RocksDB, which no response
+    /// shows.
+    pub(crate) const fn may_search_wrongly(self) -> bool {
+        matches!(self.release(), Some(Release(5, 2, _) | Release(5, 3, ..2)))
+    }
+
     /// Whether the server, if it has authorization, measures the poll time of a POP from the client's clock.
     #[cfg(feature = "cli")]
     pub(crate) const fn needs_born_time(self) -> bool {

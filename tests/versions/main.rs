@@ -52,8 +52,6 @@ enum Support {
     Warns(String),
     /// The feature fails quickly, with this reason.
     Refused(String),
-    /// The server has this known fault, which Java clients meet too.
-    ServerFault(String),
     /// The check is about another kind of target.
     NotApplicable,
 }
@@ -87,7 +85,6 @@ fn check_target(name: &str) -> Vec<&'static str> {
             Ok(Support::NotApplicable) => return "",
             Ok(Support::Warns(warning)) => ("warns", warning),
             Ok(Support::Refused(reason)) => ("no", reason),
-            Ok(Support::ServerFault(fault)) => ("wrong", fault),
             Err(error) => (FAILED, format!("{error:#}")),
         };
         println!("{name}: {feature}: {cell}: {text}");

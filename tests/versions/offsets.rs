@@ -47,23 +47,8 @@ pub(crate) async fn by_time(it: &Fixture) -> Result<Support> {
             }
         }
     }
-    if has_inexact_search(it) {
-        let skips =
-            |&(boundary, expected, found): &_| boundary == TimeBoundary::Lower && expected == 2 && found > 2;
-        ensure!(wrong.iter().any(skips), "no search ends inside the batch: {wrong:?}");
-        return Ok(Support::ServerFault(format!("boundary, right and found offset: {wrong:?}")));
-    }
-    if it.target.has_queues_in_rocksdb && it.is_before([5, 3, 2]) {
-        assert_eq!(wrong, [(TimeBoundary::Lower, 203, 0)]);
-        return Ok(Support::ServerFault("a time after the newest message gives offset 0".to_owned()));
-    }
     assert_eq!(wrong, [], "boundary, right and found offset");
     Ok(Support::Works)
-}
-
-/// Whether a search by time returns any of the nearest messages, which the client does not correct.
-fn has_inexact_search(it: &Fixture) -> bool {
-    it.target.has_queues_in_rocksdb && it.is_before([5, 3, 0])
 }
 
 pub(crate) async fn start_by_time(it: &Fixture) -> Result<Support> {
@@ -111,7 +96,6 @@ pub(crate) async fn start_at_latest(it: &Fixture) -> Result<Support> {
 /// own.
 pub(crate) struct History {
     pub(crate) messages: Vec<ReceivedMessage>,
-    has_inexact_search: bool,
 }
 
 impl History {
@@ -131,7 +115,7 @@ impl History {
         }
         let messages = it.read(203).await?;
         ensure!(messages[2].stored_at() == messages[200].stored_at(), "the batch has several times");
-        Ok(Self { messages, has_inexact_search: has_inexact_search(it) })
+        Ok(Self { messages })
     }
 
     /// The offset of the first message that was stored at `time` or later.
@@ -144,10 +128,6 @@ impl History {
     /// batch, and just after it.
     pub(crate) fn times(&self) -> [(SystemTime, i64); 3] {
         let time = |offset: usize| self.messages[offset].stored_at();
-        if self.has_inexact_search {
-            // `by_time` shows the broker's fault. It still finds a message that has a time of its own.
-            return [(time(1), 1), (time(201), 201), (time(202), 202)];
-        }
         [(time(0) + MS, 1), (time(2), 2), (time(2) + MS, 201)]
     }
 

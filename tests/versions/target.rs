@@ -15,7 +15,6 @@ pub(crate) struct Target {
     pub(crate) release: [u32; 3],
     pub(crate) topology: Topology,
     /// Whether the broker keeps the indexes of its queues in RocksDB.
-    pub(crate) has_queues_in_rocksdb: bool,
     /// The same for the state of POP.
     pub(crate) has_pop_in_rocksdb: bool,
 }
@@ -85,10 +84,9 @@ impl Target {
             }
             _ => (start_cluster(&version, broker())?, Topology::Broker),
         };
-        let has_queues_in_rocksdb = name == "rocksdb";
         // Older brokers ignore the settings for that.
         let has_pop_in_rocksdb = name.ends_with("rocksdb") && release >= [5, 3, 2];
-        Ok(Self { cluster, version, release, topology, has_queues_in_rocksdb, has_pop_in_rocksdb })
+        Ok(Self { cluster, version, release, topology, has_pop_in_rocksdb })
     }
 
     /// The address of the proxy, if clients use it as their name server.

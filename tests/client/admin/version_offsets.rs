@@ -122,6 +122,40 @@ async fn each_time_has_its_exact_offsets_at_a_broker_that_names_the_nearest_mess
     }
 }
 
+/// With RocksDB storage, 5.2.0 names the nearest message, and 5.3.1 names offset 0 after the newest one.
+#[tokio::test(start_paused = true)]
+async fn a_search_and_a_reset_by_time_are_exact_at_the_first_versions_with_rocksdb() {
+    const V5_2_0: i16 = 453;
+    const V5_3_1: i16 = 475;
+    let first = |ms| (0..203).find(|offset| stored_ms(*offset) >= ms);
+    for version in [V5_2_0, V5_3_1] {
+        let (network, broker) = old_broker(version, move |request| {
+            let named = |ms| if version == V5_2_0 { nearest(ms) } else { first(ms).unwrap_or(0) };
+            match request.code().0 {
+                SEARCH => Some(Reply::Offset(Duration::ZERO, named(number(request, "timestamp")))),
+                // These versions apply a reset themselves. Without an offset, they use their own search.
+                RESET => {
+                    let offset = request.field("offset").and_then(|it| it.parse().ok()).filter(|it| *it >= 0);
+                    let offset: i64 = offset.unwrap_or_else(|| named(number(request, "timestamp")));
+                    let queue = r#"{"brokerName":"a","queueId":0,"topic":"orders"}"#;
+                    Some(body(format!(r#"{{"offsetTable":{{{queue}:{offset}}}}}"#).leak()))
+                }
+                _ => None,
+            }
+        });
+        let (client, admin) = (network.client(), network.client().admin());
+        for ms in [111, 120, 141] {
+            let expected = first(ms).unwrap_or(203);
+            let found = client.offsets().at_time(at(ms), TimeBoundary::Lower, [queue(0)]).await;
+            assert_eq!(found.into_complete().unwrap()[0].1, expected, "{version} at {ms}");
+            let reset =
+                admin.reset_offsets("billing", "orders", ResetPoint::Time(at(ms)), &BrokerSelection::All);
+            assert_eq!(reset.await.unwrap().remove(0).result.unwrap()[0].to, expected, "{version} at {ms}");
+        }
+        assert_eq!(offsets(&broker, RESET, "offset"), [2, 2, 203]);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_reset_by_time_neither_repeats_a_message_nor_skips_half_a_batch() {
     let (network, broker) = old_broker(V4_9_0, |_| None);

@@ -199,6 +199,11 @@ impl Reset {
             self.move_one(broker, &queues).await.map_err(after_a_change)?;
             return Ok(queues);
         }
+        if matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.may_search_wrongly() {
+            // The broker would apply the result of its own search, whereas the plan's offsets are corrected.
+            self.move_each(broker, &queues).await.map_err(after_a_change)?;
+            return Ok(queues);
+        }
         let members = broker.call(&GetConsumerConnections { group }).await?;
         // Version 4 accepts a reset if there is any member, even one that does not read the topic and so
         // ignores it.

@@ -182,7 +182,7 @@ impl<'a> QueueOffsets<'a> {
     pub(crate) fn first_from(&self, time_ms: i64) -> BoxFuture<'_, Result<i64, OperationError>> {
         boxed(async move {
             let (named, version) = self.search(time_ms, None).await?;
-            if !version.lacks(Feature::EXACT_SEARCH) {
+            if !version.lacks(Feature::EXACT_SEARCH) && !version.may_search_wrongly() {
                 return Ok(named);
             }
             match self.stored_before(TOOLS_GROUP, time_ms, named).await {
@@ -200,7 +200,7 @@ impl<'a> QueueOffsets<'a> {
     /// queue.
     pub(crate) async fn last_until(&self, time_ms: i64) -> Result<i64, OperationError> {
         let (named, version) = self.search(time_ms, Some("UPPER")).await?;
-        if !version.lacks(Feature::UPPER_BOUNDARY) {
+        if !version.lacks(Feature::UPPER_BOUNDARY) && !version.may_search_wrongly() {
             return Ok(named);
         }
         match self.stored_before(TOOLS_GROUP, time_ms.saturating_add(1), named).await {
