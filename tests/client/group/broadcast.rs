@@ -91,6 +91,16 @@ async fn expect(member: &GroupConsumer, expected: Range<u32>) {
 }
 
 #[tokio::test]
+async fn a_member_whose_file_names_only_absent_brokers_is_not_new_and_skips_nothing() {
+    let setup = Setup::new().await;
+    setup.send(0..4).await;
+    let entry = json!({ "topic": "prices", "broker": "absent", "queue": 0, "offset": 1 });
+    let content = json!({ "version": 1, "group": "cache", "offsets": [entry] });
+    fs::write(setup.folder.path().join("offsets.json"), content.to_string()).unwrap();
+    expect(&started(setup.member("offsets.json")).await, 0..4).await;
+}
+
+#[tokio::test]
 async fn each_member_gets_all_from_its_start_on_and_continues_after_a_restart() {
     let setup = Setup::new().await;
     setup.send(0..2).await;

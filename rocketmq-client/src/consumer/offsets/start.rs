@@ -343,7 +343,8 @@ impl GroupStart {
             // One request is enough for nearly every group that has run before.
             let first =
                 self.store.read(Uncommitted::NotFound, queues.iter().take(1).cloned().collect()).await;
-            if has_offset(&first) {
+            // A file also shows the offsets at brokers that are missing from the route.
+            if has_offset(&first) || self.store.has_file_for(&self.monitor.settings.topic) {
                 return Ok(Decision::HasOffsets);
             }
             // Read the end offsets first. If no committed offset is found afterwards, they predate the moment

@@ -81,6 +81,11 @@ impl OffsetStore {
         self.file.is_none() && routes.lacks_master(queue.topic(), routes.current(queue).broker())
     }
 
+    /// Whether the offsets are kept in a file, and it has one for any queue of `topic`.
+    pub(super) fn has_file_for(&self, topic: &str) -> bool {
+        self.file.as_ref().is_some_and(|file| !file.brokers(topic).is_empty())
+    }
+
     /// Reads the committed offset of each queue. `otherwise` selects what brokers return for a queue without
     /// one.
     pub(crate) fn read(
@@ -124,7 +129,7 @@ impl OffsetStore {
                 target: "rocketmq::offset_file", event = "offset_file_mismatch", group = %self.group,
                 file = ?file.path, topic, brokers = %Excerpt::text(Vec::from_iter(brokers).join(",")),
                 "the file has offsets for brokers that are not in the route, and lacks one for a queue that \
-                 is: messages may be redelivered or skipped"
+                 is: messages may be redelivered"
             );
         }
         None
