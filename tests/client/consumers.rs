@@ -1,6 +1,7 @@
 //! Behaviour shared by several kinds of consumer.
 
 pub(crate) mod batch_limits;
+mod commit_results;
 mod compacted_topics;
 mod conflicts;
 mod failed_batches;
@@ -28,5 +29,6 @@ mod runtimes;
 mod slow_cluster;
 mod status;
 mod stranded_retries;
+mod stress;
 mod unlisted_brokers;
 pub(crate) mod vocabulary;

@@ -415,8 +415,9 @@ impl GroupConsumer {
     /// Returns a result for each of these queues, which is an error unless the broker, or the file of a
     /// broadcasting member, has stored the offset. A failed commit is retried with the next one.
     ///
-    /// There is no result for a queue that has left the [`assignment`](Self::assignment), or whose position
-    /// is still being looked up after a start or a [`seek`](Self::seek).
+    /// There is no result for a queue that has left the [`assignment`](Self::assignment), or whose start
+    /// offset is not known yet. After a [`seek`](Self::seek), this waits up to 10 s for the new position to
+    /// be looked up, and then fails the queue with [`CommitWithheld`](crate::OffsetError::CommitWithheld).
     ///
     /// The committed offset points to a queue's first unfinished message, so a handler cannot commit its own
     /// message.

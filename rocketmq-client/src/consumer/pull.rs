@@ -12,7 +12,7 @@ use std::{fmt, num::NonZeroUsize, pin::Pin, sync::Arc, time::Duration};
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
 use tokio::time::{Instant, timeout};
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{background::PullShared, message::first_unacked};
 pub use self::{
@@ -28,7 +28,7 @@ use super::{
     },
     error::ReceiveError,
     fetch::{
-        buffer::{CommitCounts, Move, Phase},
+        buffer::{Buffer, CommitCounts, Move, Phase},
         commit,
         delivery::Fetched,
         fetcher::{Fetcher, QueueSource, stop_time},
@@ -139,7 +139,8 @@ impl PullConsumerBuilder {
         let subscription = fetcher.client.subscribe(subscription.with_reading(reading))?;
         subscription.report_load(fetcher.monitor().consumer.load());
         fetcher.client.consumers.add(&fetcher);
-        let shared = Arc::new(PullShared { fetcher, subscription, queues });
+        let shared =
+            Arc::new(PullShared { fetcher, subscription, queues, has_queues: CancellationToken::new() });
         Ok(PullConsumer(Arc::new(PullConsumerState { shared })))
     }
 }
@@ -361,7 +362,11 @@ impl PullConsumer {
     ///
     /// A queue is included if its offset has changed, or if its broker was unreachable at some point since
     /// the last commit. The consumer also does this periodically in the background. A queue has no result
-    /// while its position is still being looked up, after a start or a [`seek`](Self::seek).
+    /// until its start offset is known.
+    ///
+    /// After a [`seek`](Self::seek), this starts the consumer if necessary, and waits for the new position to
+    /// be looked up. A queue fails with [`OffsetError::CommitWithheld`](crate::OffsetError::CommitWithheld)
+    /// if a step of that takes more than 10 s.
     ///
     /// [`OffsetResults::into_complete`] returns an error if the commit failed for any queue. That queue's
     /// offset is included in the next commit.
@@ -370,7 +375,16 @@ impl PullConsumer {
     ///
     /// If the future is dropped, some of the offsets may already be committed. The next commit resends them.
     pub async fn commit(&self) -> OffsetResults<()> {
-        commit::commit_changed(self.fetcher()).await
+        let PullShared { fetcher, has_queues, .. } = &*self.0.shared;
+        let sought = fetcher.window.read(Buffer::unassigned_moves);
+        if !sought.is_empty() && !fetcher.settings.is_read_only {
+            // A seek before the start takes effect only once its queue is assigned.
+            self.ensure_running();
+            if timeout(commit::MAX_SEEK_WAIT, has_queues.cancelled()).await.is_err() {
+                return OffsetResults::of_commit(commit::withhold(sought), commit::MAX_SEEK_WAIT);
+            }
+        }
+        commit::commit_changed(fetcher).await
     }
 
     /// Moves the read position of each of `queues` to `position`.

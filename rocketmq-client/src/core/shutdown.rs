@@ -26,7 +26,7 @@ pub struct ShutdownReport {
     /// A client's report also counts messages that will be redelivered: those whose handler was cancelled,
     /// whose ack was not confirmed during the shutdown, or that the application still held. For each such
     /// message, the count includes the later messages in its queue up to the last finished one. A failed
-    /// final commit is not counted here, but as `uncommitted` in the report of the consumer's own `shutdown`.
+    /// final commit is not counted here, but as [`uncommitted`](Self::uncommitted).
     ///
     /// When a single producer of a [`Client`](crate::Client) shuts down, a request that was sent before the
     /// bound continues until its response or its deadline, because the connections stay open for the other
@@ -35,6 +35,9 @@ pub struct ShutdownReport {
     /// The number of buffered messages whose return to the broker was not confirmed. They are redelivered
     /// once their invisible time expires, at the latest.
     pub unreturned: usize,
+    /// The number of queues whose final offset commit was refused, or not confirmed in time. Their finished
+    /// messages may be redelivered.
+    pub uncommitted: usize,
     /// The number of brokers that confirmed that the group, or all groups of the client, are unregistered.
     pub unregistered: usize,
     /// The number of transaction commits that were still unconfirmed at the end, and so may not have taken
@@ -47,13 +50,15 @@ pub struct ShutdownReport {
 impl ShutdownReport {
     /// Logs the result of the shutdown of a client, or of the producer of `group`.
     pub(crate) fn logged(self, of: &'static str, group: Option<&str>) -> Self {
-        let Self { finished, unfinished, unreturned, unregistered, unconfirmed_commits, .. } = self;
+        let Self { finished, unfinished, unreturned, uncommitted, unregistered, unconfirmed_commits, .. } =
+            self;
         tracing::info!(
             of,
             group,
             finished,
             unfinished,
             unreturned,
+            uncommitted,
             unregistered,
             unconfirmed_commits,
             "a shutdown has ended"
@@ -67,6 +72,7 @@ impl ShutdownReport {
             self.finished += consumer.finished;
             self.unfinished += consumer.unfinished;
             self.unreturned += consumer.unreturned;
+            self.uncommitted += consumer.uncommitted;
         }
         self
     }

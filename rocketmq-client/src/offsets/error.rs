@@ -44,9 +44,13 @@ pub enum OffsetError {
     /// The offset to commit is negative.
     #[error("the offset {0} is negative")]
     NegativeOffset(i64),
-    /// A consumer did not send its commit, which could have overwritten the progress of another consumer. It
-    /// cannot read the master's offset after an outage, or it is losing the queue.
-    #[error("the commit was withheld: the master cannot be reached, or the consumer is losing the queue")]
+    /// A consumer did not send its commit. Either it could have overwritten the progress of another consumer,
+    /// because it cannot read the master's offset after an outage or is losing the queue, or it has not found
+    /// the position of a seek yet.
+    #[error(
+        "the commit was withheld: the master cannot be reached, the consumer is losing the queue, or a seek has \
+         not found its position"
+    )]
     CommitWithheld,
     /// The offsets file of a broadcasting member could not be written.
     #[error("the offsets file could not be written: {0}")]

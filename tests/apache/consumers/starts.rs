@@ -128,6 +128,22 @@ async fn an_offset_past_the_end_skips_nothing_that_the_broker_has_stored_since_i
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_right_after_a_seek_to_the_first_message_moves_the_group() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let case = &cases(cluster, "sought", 1, &[Kind::Pull])[0];
+        case.send(10).await;
+        for position in [QueuePosition::Earliest, QueuePosition::Offset(0)] {
+            commit_at(cluster, 0, case, 10);
+            let consumer = case.client().pull_consumer(&*case.name, &*case.name).build().unwrap();
+            consumer.seek(case.queues().await, position);
+            consumer.commit().await.into_complete().unwrap();
+            assert_eq!(case.committed().await, [Some(0)], "{position:?}");
+            consumer.shutdown(BUDGET).await;
+        }
+    }
+}
+
 /// A client to which brokers respond as if all queues were old: they never return 0 for a group without an
 /// offset.
 ///

@@ -182,6 +182,15 @@ pub(crate) enum Move {
     Reset(i64),
 }
 
+/// How to assign a static topic's queue that is still assigned at another broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfMoved {
+    /// The queue is removed there, and passes its position on.
+    Replace,
+    /// The queue is not assigned.
+    Wait,
+}
+
 /// What keeps a queue from being pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
@@ -253,10 +262,13 @@ impl Buffer {
         known.find(|known| known.has_number_of(name))
     }
 
-    /// Lets a static topic's queue keep its position and its pause when it is next assigned as `name`. If it
-    /// is still assigned at another broker, it is removed there.
-    pub(crate) fn rename(&mut self, name: &MessageQueue) {
-        let Some(old) = self.known_name(name).filter(|old| *old != name).cloned() else { return };
+    /// Lets a static topic's queue keep its position and its pause when it is next assigned as `name`.
+    /// Returns false if it has to [wait](IfMoved::Wait).
+    pub(crate) fn rename(&mut self, name: &MessageQueue, if_moved: IfMoved) -> bool {
+        let Some(old) = self.known_name(name).filter(|old| *old != name).cloned() else { return true };
+        if if_moved == IfMoved::Wait && self.find(&old).is_some() {
+            return false;
+        }
         let mut to = self.moves.remove(&old);
         if let Some(id) = self.find(&old) {
             // The queue continues at its first unfinished message.
@@ -267,6 +279,7 @@ impl Buffer {
         if self.pauses.exceptions.remove(&old) {
             self.pauses.exceptions.insert(name.clone());
         }
+        true
     }
 
     /// Adds a queue that cannot be looked up by name, and so is never paused or committed. Such a queue
@@ -585,6 +598,11 @@ impl Buffer {
             Move::Seek(position) => queue.choose(position),
             Move::Reset(offset) => _ = queue.reset(queue.cursor.epoch(), offset, now),
         });
+    }
+
+    /// The queues whose seek or reset waits for their assignment.
+    pub(crate) fn unassigned_moves(&self) -> Vec<MessageQueue> {
+        self.moves.keys().cloned().collect()
     }
 
     /// Discards the pending seek or reset for a queue that will not be assigned.

@@ -19,7 +19,7 @@ use std::{
 };
 
 use rocketmq_transport::PendingRequestOwner;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     buffer::{CommitBlock, FinalRecommit, Phase, QueueState},
@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     consumer::offsets::store::Written,
+    message::queue::MessageQueue,
     offsets::{OffsetError, OffsetResults},
     runtime::{
         futures::{BoxFuture, boxed, join_all},
@@ -174,6 +175,13 @@ fn earlier(one: Option<Instant>, other: Instant) -> Instant {
 /// Commits the offsets that have changed, at all brokers. Each of them gets a result, even if it is not sent.
 pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> {
     let began = Instant::now();
+    let lacks_position = |queue: &QueueState| queue.is_seeking() && !fetcher.settings.is_read_only;
+    let found = async {
+        for queue in fetcher.queues(lacks_position) {
+            queue.until(|state| (!state.is_seeking()).then_some(())).await;
+        }
+    };
+    drop(timeout(MAX_SEEK_WAIT, found).await);
     let signals = Vec::from_iter(brokers(fetcher).iter().map(|broker| fetcher.broker(broker)));
     let mut locks = Vec::new();
     // The brokers are sorted by name, so concurrent calls lock in the same order and cannot deadlock.
@@ -181,15 +189,26 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
         locks.push(broker.commit_lock.lock().await);
     }
     resets::check(fetcher.queues(|queue| may_overwrite(queue, Scope::Changed))).await;
-    let mut withheld = fetcher.queues(|queue| is_forfeited(queue) && queue.is_committed() == Some(false));
-    let commit = Commit::begin(fetcher, |_| true, Scope::Changed);
+    let mut withheld = fetcher.queues(|queue| {
+        lacks_position(queue) || (is_forfeited(queue) && queue.is_committed() == Some(false))
+    });
+    // A lookup may end at this moment, and its queue must not get two results.
+    let is_included = |queue: &QueueState| withheld.iter().all(|it| it.id != queue.id);
+    let commit = Commit::begin(fetcher, is_included, Scope::Changed);
     withheld.extend(commit.postponed.iter().cloned());
     let results = commit.send(fetcher).await;
     if withheld.is_empty() {
         return results;
     }
-    let withheld = withheld.into_iter().map(|queue| (queue.name, Err(OffsetError::CommitWithheld)));
+    let withheld = withhold(withheld.into_iter().map(|queue| queue.name));
     OffsetResults::of_commit(results.into_iter().chain(withheld), began.elapsed())
+}
+
+/// The results for `queues` whose offsets are not sent.
+pub(crate) fn withhold(
+    queues: impl IntoIterator<Item = MessageQueue>,
+) -> impl Iterator<Item = (MessageQueue, Result<(), OffsetError>)> {
+    queues.into_iter().map(|queue| (queue, Err(OffsetError::CommitWithheld)))
 }
 
 /// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled
@@ -353,6 +372,8 @@ fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
     resets::needs_check_before_commit(queue) && due_offset(queue, scope).is_some()
 }
 
+/// How long an explicit commit waits for the offset of a seek's position.
+pub(crate) const MAX_SEEK_WAIT: Duration = Duration::from_secs(10);
 /// The delay before the commit that follows a queue's start or reset, so that one round covers many queues.
 const EARLY_COMMIT: Duration = Duration::from_millis(200);
 /// The pause before a failed commit is retried, regardless of the commit interval.

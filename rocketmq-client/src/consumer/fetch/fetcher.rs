@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
+    buffer::{BrokerSignals, Buffer, IfMoved, Phase, QueueId, QueueSignals, QueueState},
     contact::Contacts,
     settings::FetchSettings,
     statistics::TopicStatistics,
@@ -216,19 +216,25 @@ impl Fetcher {
         self.window.apply(change)
     }
 
-    /// Adds a queue unless it is already assigned. `topic` is an index into `topics`. A static topic's queue
-    /// takes the place of the same queue at another broker.
-    pub(crate) fn assign(self: &Arc<Self>, name: MessageQueue, topic: usize) -> Queue {
+    /// Adds a queue unless it is already assigned. `topic` is an index into `topics`. Returns `None` only for
+    /// [`IfMoved::Wait`].
+    pub(crate) fn assign(
+        self: &Arc<Self>,
+        name: MessageQueue,
+        topic: usize,
+        if_moved: IfMoved,
+    ) -> Option<Queue> {
         // Marks the first use of the broker, which its first response may follow only much later.
         self.verified.get(&name);
         let signals = QueueSignals { broker: self.broker(name.shared_broker()), ..QueueSignals::default() };
         let is_static = self.client.routes.is_static(name.topic());
         self.update(|buffer| {
-            if is_static {
-                buffer.rename(&name);
+            // Decided under the same lock as the assignment, since each broker's task assigns by itself.
+            if is_static && !buffer.rename(&name, if_moved) {
+                return None;
             }
             let id = buffer.assign(name, topic, signals, Instant::now());
-            self.handle(buffer.get(id).expect("it was just added"))
+            Some(self.handle(buffer.get(id).expect("it was just added")))
         })
     }
 
@@ -269,13 +275,6 @@ impl Fetcher {
         });
     }
 
-    /// Whether `queue` belongs to a static topic, and is still assigned at another broker.
-    pub(crate) fn is_assigned_elsewhere(&self, queue: &MessageQueue) -> bool {
-        let is_former = |state: &QueueState| state.name.has_number_of(queue) && state.name != *queue;
-        self.client.routes.is_static(queue.topic())
-            && self.window.read(|buffer| buffer.queues().any(is_former))
-    }
-
     /// Stops pulling. The buffer is closed before the tasks are notified, so that the shutdown report counts
     /// every queue they release.
     pub(crate) fn close(&self) {
@@ -302,7 +301,7 @@ impl Fetcher {
         async move {
             let (received, _) = tokio::join!(received, async { drop(ended.await) });
             let run = self.deliveries.counters.report().processed.since(before);
-            let left = self.window.read(Buffer::leftovers);
+            let (left, commits) = self.window.read(|buffer| (buffer.leftovers(), buffer.commit_counts()));
             let unfinished = left.unfinished as usize;
             let repeated = left.repeated as usize;
             ShutdownReport {
@@ -310,6 +309,7 @@ impl Fetcher {
                 // The counters and the buffer both include the messages that were in progress, so the numbers
                 // are not added.
                 unfinished: (run.unfinished + received.unfinished).max(unfinished) + repeated,
+                uncommitted: if self.settings.is_read_only { 0 } else { commits.uncommitted },
                 ..run
             }
         }

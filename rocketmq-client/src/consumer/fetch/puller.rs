@@ -9,7 +9,7 @@
 //!
 //! | the queue | the step |
 //! |---|---|
-//! | is paused, is being given up, or has stopped at an invalid offset | does not begin until that changes |
+//! | is paused, is being given up, or has stopped at an invalid offset | does not begin until that changes, except to resolve the position of a paused queue's seek |
 //! | has no position yet | finds the start: from the `choose_start` hook, or from the group's offset |
 //! | has a position that is not an offset, such as a time | resolves it to an offset |
 //! | has an SQL filter that is not checked yet | asks the broker to check the filter |
@@ -237,7 +237,11 @@ impl<'a> Puller<'a> {
             // A compacted topic keeps messages before the reported offset, which only a pull reveals.
             offset = self.queue.correct(Some(offset)).await?;
         }
-        self.queue.update(|state| state.cursor.begin_at(epoch, offset));
+        self.queue.update(|state| {
+            state.cursor.begin_at(epoch, offset);
+            // A commit may be waiting for the offset.
+            state.signal(Signal::Changed);
+        });
         Ok(())
     }
 

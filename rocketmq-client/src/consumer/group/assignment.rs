@@ -47,6 +47,7 @@ use super::{
 use crate::{
     consumer::{
         fetch::{
+            buffer::IfMoved,
             buffer::{LOCK_LIFE, QueueLease},
             commit, puller,
         },
@@ -307,12 +308,11 @@ impl BrokerAssignment {
                 pending.lacks_server();
                 return true;
             }
-            if member.fetcher.is_assigned_elsewhere(name) {
+            let Some(queue) = member.fetcher.assign(name.clone(), pending.topic, IfMoved::Wait) else {
                 // The queue has moved here. It starts after its last commit under the former name.
                 pending.postpone();
                 return true;
-            }
-            let queue = member.fetcher.assign(name.clone(), pending.topic);
+            };
             if !member.is_broadcast() {
                 queue.update(|state| state.renew(lease, Instant::now()));
             }

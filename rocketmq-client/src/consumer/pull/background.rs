@@ -13,11 +13,13 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::message::{UnackedMessage, first_unacked};
 use crate::{
     consumer::{
         fetch::{
+            buffer::IfMoved,
             commit,
             fetcher::{Fetcher, Queue},
             load, puller, resets,
@@ -39,6 +41,8 @@ pub(super) struct PullShared {
     pub(super) subscription: Arc<Subscription>,
     /// `None` for all queues of the topic.
     pub(super) queues: Option<Vec<MessageQueue>>,
+    /// Cancelled once the queues of the first route are assigned.
+    pub(super) has_queues: CancellationToken,
 }
 
 /// Unregisters the group. The main task keeps a reference, so this happens only after the last commit.
@@ -141,12 +145,14 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
             if brokers.insert(Arc::clone(name.shared_broker())) {
                 tasks.spawn(boxed(commit::run(Arc::clone(fetcher), Arc::clone(name.shared_broker()))));
             }
-            assigned.entry(name).or_insert_with_key(|name| {
-                let queue = fetcher.assign(name.clone(), 0);
+            if !assigned.contains_key(&name)
+                && let Some(queue) = fetcher.assign(name.clone(), 0, IfMoved::Replace)
+            {
                 tasks.spawn(puller::run(queue.clone()));
-                queue
-            });
+                assigned.insert(name, queue);
+            }
         }
+        shared.has_queues.cancel();
     }
 }
 

@@ -201,12 +201,20 @@ impl QueueState {
 
 /// Pulling.
 impl QueueState {
-    /// Where the next pull starts. `None` while the queue must not be pulled.
+    /// Where the next pull starts. `None` while the queue must not be pulled. A paused queue still looks up
+    /// the position of a seek, so that it can be committed.
     pub(crate) fn next_pull(&self) -> Option<(Epoch, PullStart)> {
-        if self.phase() != Phase::Active || self.is_paused {
+        if self.phase() != Phase::Active || (self.is_paused && !self.is_seeking()) {
             return None;
         }
         self.cursor.next_pull()
+    }
+
+    /// Whether the puller has yet to find the offset of a seek's position.
+    pub(crate) fn is_seeking(&self) -> bool {
+        self.phase() == Phase::Active
+            && self.cursor.next_offset().is_none()
+            && matches!(self.cursor.next_pull(), Some((_, PullStart::At(_))))
     }
 
     /// Whether the broker is known to have messages that this queue will pull.

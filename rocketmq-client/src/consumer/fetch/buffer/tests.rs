@@ -348,3 +348,14 @@ fn messages_that_have_overtaken_an_unfinished_one_are_left_to_be_repeated() {
     let left = queue.buffer.leftovers();
     assert_eq!((left.unfinished, left.repeated), (1, 2));
 }
+
+#[test]
+fn a_moved_queue_that_has_to_wait_does_not_displace_the_queue_at_its_former_broker() {
+    let OneQueue { mut buffer, id } = OneQueue::new(10, true);
+    let moved = MessageQueue::new(name().topic(), "elsewhere", name().id());
+    assert!(!buffer.rename(&moved, IfMoved::Wait));
+    assert!(buffer.get(id).is_some());
+    assert!(buffer.rename(&moved, IfMoved::Replace));
+    assert!(buffer.get(id).is_none());
+    assert!(buffer.rename(&moved, IfMoved::Wait));
+}

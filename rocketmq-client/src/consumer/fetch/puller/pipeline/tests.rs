@@ -13,6 +13,7 @@ use crate::{
     client::Client,
     consumer::{
         fetch::{
+            buffer::IfMoved,
             fetcher::{Fetcher, Queue, QueueSource},
             settings::{FetchSettings, Rules},
         },
@@ -121,7 +122,8 @@ fn queue_at(broker: &Broker) -> Queue {
     };
     let settings = FetchSettings { max_pulls: 1, ..FetchSettings::new(rules) };
     Fetcher::new(client, vec![topic], settings, QueueSource::default())
-        .assign(MessageQueue::new("orders", "a", 0), 0)
+        .assign(MessageQueue::new("orders", "a", 0), 0, IfMoved::Replace)
+        .unwrap()
 }
 
 /// Runs a pipeline with pulls at `offsets` to completion, and buffers its responses. Returns each response's
