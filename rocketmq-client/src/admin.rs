@@ -19,7 +19,7 @@ mod handle;
 mod listing;
 mod outcome;
 mod read_queue;
-mod recover;
+pub(crate) mod recover;
 mod resend;
 mod reset;
 mod stranded;

@@ -58,6 +58,8 @@ pub(crate) struct ConsumerTraffic {
     /// copies.
     pub(crate) change_windows: BrokerWindows,
     pub(crate) dropped: DroppedResponses,
+    /// Held while a consumer moves stranded retries. To brokers, a client's POP consumers are one member.
+    pub(crate) recovery: tokio::sync::Mutex<()>,
 }
 
 /// The state that a client's producers and consumers share. Dropping the last reference stops all tasks and

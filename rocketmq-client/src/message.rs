@@ -11,6 +11,7 @@ pub(crate) mod namespace;
 pub(crate) mod properties;
 pub(crate) mod queue;
 pub(crate) mod received;
+pub(crate) mod retry;
 pub(crate) mod stored;
 mod unique_key;
 pub(crate) mod validate;

@@ -14,9 +14,9 @@ use super::{
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
 use crate::message::{
-    properties::RETRY_TOPIC,
-    queue::{DEAD_LETTER_PREFIX, MessageQueue, RETRY_PREFIX},
-    received::ReceivedMessage,
+    queue::{DEAD_LETTER_PREFIX, MessageQueue},
+    received::{CorruptMessage, ReceivedMessage},
+    retry::original_topic,
 };
 
 /// Selects the dead letters that [`Admin::dead_letters`] returns. Times refer to when a message entered the
@@ -74,7 +74,8 @@ impl Admin {
                 filter.read(&broker, &MessageQueue::new(topic, broker.name.clone(), id), &mut found).await?;
             }
             found.messages.sort_by_key(ReceivedMessage::log_offset);
-            for letter in &mut found.messages {
+            let unreadable = found.unreadable.iter_mut().filter_map(CorruptMessage::header_mut);
+            for letter in found.messages.iter_mut().chain(unreadable) {
                 letter.set_topic(self.strip(original_topic(letter, qualified)).into());
             }
             Ok(found)
@@ -97,10 +98,8 @@ impl DeadLetterFilter {
             broker.renew();
             (offset, end) = (page.next_offset, end.min(page.offsets.end));
             for letter in page.messages {
-                if letter
-                    .as_ref()
-                    .is_ok_and(|letter| self.until.is_some_and(|until| letter.stored_at() >= until))
-                {
+                let header = letter.as_ref().map_or_else(CorruptMessage::header, Some);
+                if header.zip(self.until).is_some_and(|(letter, until)| letter.stored_at() >= until) {
                     return Ok(());
                 }
                 found.offer(letter, self.limit, |letter| {
@@ -119,12 +118,4 @@ impl DeadLetterFilter {
         let time_ms = i64::try_from(from.as_millis()).unwrap_or(i64::MAX);
         broker.first_from(&broker.admin.qualify(queue.topic()), queue.id().cast_signed(), time_ms).await
     }
-}
-
-/// The original topic of a dead letter. Both `group` and the result include the namespace.
-pub(super) fn original_topic<'a>(letter: &'a ReceivedMessage, group: &str) -> &'a str {
-    let topic = letter.property(RETRY_TOPIC).unwrap_or(letter.topic());
-    // After a POP retry, the broker records the retry topic.
-    let retried = || topic.strip_prefix(RETRY_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+']);
-    retried().unwrap_or(topic)
 }

@@ -54,7 +54,10 @@ impl FoundMessages {
                 self.bytes += message.body().len();
                 self.messages.push(message);
             }
-            Err(error) => self.unreadable.push(error),
+            Err(error) => {
+                self.bytes += error.stored_len();
+                self.unreadable.push(error);
+            }
         }
     }
 

@@ -13,7 +13,6 @@ use std::{
 use rocketmq_transport::RequestDeadline;
 
 use super::{
-    dead_letters::original_topic,
     error::AdminError,
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
@@ -28,6 +27,7 @@ use crate::{
     message::{
         queue::DEAD_LETTER_PREFIX,
         received::{ReceivedMessage, Storage},
+        retry::original_topic,
     },
     protocol::consume::send_back::SendBack,
 };
@@ -63,7 +63,9 @@ pub struct ResentLetters {
 }
 
 impl Admin {
-    /// Redelivers `letters`, as returned by [`dead_letters`](Self::dead_letters), to `group` only.
+    /// Redelivers `letters`, as returned by [`dead_letters`](Self::dead_letters), to `group` only. For an
+    /// unreadable letter, pass its [`header`](crate::CorruptMessage::header): the body is resent as it is
+    /// stored.
     ///
     /// The messages arrive after the broker's first delay level (one second by default), with their original
     /// id, body and properties. The attempt count is not reset, so a message that has used up its attempts

@@ -48,4 +48,5 @@ pub(super) mod resets;
 pub(super) mod settings;
 mod statistics;
 mod topic_age;
+mod undeliverable;
 mod verified;

@@ -6,7 +6,7 @@
 //! | [`start`] | the start rule for a queue without a committed offset |
 //! | [`search`] | the search for the first new message after a queue has lost messages |
 //! | [`store`] | the committed offsets: at masters and replicas, or in a file |
-//! | [`stranded`] | the warning about retries that only another kind of consumer reads |
+//! | [`stranded`] | the recovery of retries that only another kind of consumer reads |
 
 pub(super) mod position;
 pub(super) mod search;

@@ -53,8 +53,8 @@ use crate::{
 /// message, so delivery is at least once: after a restart, a message is redelivered unless it was acked and
 /// an offset past it was committed.
 ///
-/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. It skips messages that
-/// cannot be decoded; see [`PullConsumerBuilder::on_unreadable`].
+/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. A message that cannot be
+/// decoded counts as failed; see [`PullConsumerBuilder::on_unreadable`].
 ///
 /// Dropping the last handle stops fetching and commits the offsets in the background. Call
 /// [`shutdown`](Self::shutdown) before the process exits to wait for that commit.
@@ -109,7 +109,7 @@ pub struct PullShutdownReport {
     pub unacked: u64,
     /// The number of acked messages that will be redelivered because they follow an unacked message.
     pub repeated: u64,
-    /// The number of messages skipped because they could not be decoded. See
+    /// The number of attempts at messages that could not be decoded. See
     /// [`PullConsumerBuilder::on_unreadable`].
     pub unreadable: u64,
     /// The number of messages that the broker deleted before they were pulled, plus any later messages

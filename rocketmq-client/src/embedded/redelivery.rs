@@ -14,7 +14,10 @@ use super::{
         topic::{TopicConfig, TopicName},
     },
 };
-use crate::runtime::{system::unix_millis, time::until};
+use crate::{
+    message::properties::{self, FIRST_POP_TIME},
+    runtime::{system::unix_millis, time::until},
+};
 
 /// Moves each message whose delivery expires. Runs until it is aborted.
 pub(super) async fn run(state: Arc<ClusterState>) {
@@ -48,11 +51,14 @@ fn move_message(
 ) -> Result<(), RequestRefusal> {
     let scan = state.store.scan(queue.key(), offset, 1, |_| true);
     let Some(message) = scan.messages.first() else { return Ok(()) };
-    let content = MessageContent {
+    let mut content = MessageContent {
         reconsume_times: message.content.reconsume_times.saturating_add((!delivery.is_suspended).into()),
         store_timestamp_ms: unix_millis(),
         ..MessageContent::clone(&message.content)
     };
+    if content.property(FIRST_POP_TIME).is_none() {
+        properties::append(&mut content.properties, FIRST_POP_TIME, &delivery.pop_time.to_string());
+    }
     state.store.append(NewMessage {
         broker: queue.broker,
         topic: TopicName::of_group(&queue.retry_topic())?,

@@ -99,11 +99,11 @@ pub const EVENTS: &[Event] = &[
                create it first unless the brokers create groups automatically.",
     },
     Event {
-        name: "broadcast_message_discarded",
-        title: "a broadcast message was discarded",
+        name: "retry_not_subscribed",
+        title: "a retry does not match the member's subscriptions",
         party: Application,
-        next: "The message is not redelivered automatically. `rmq message get --topic TOPIC --id ID` prints \
-               it.",
+        next: "Finish the deployment, so that all members have the same topics and filters. If no member \
+               subscribes to the message any more, it becomes a dead letter after a few hours.",
     },
     Event {
         name: "offset_blocked_by_message",
@@ -523,8 +523,8 @@ pub const EVENTS: &[Event] = &[
         name: "retries_stranded",
         title: "retries are stranded in the retry topic of another kind of consumer",
         party: Application,
-        next: "Unless the group still uses such consumers, move the messages with `rmq group recover \
-               --group GROUP`.",
+        next: "The line's `reason` says why the consumer does not move them itself. Remove that cause, or \
+               move the messages with `rmq group recover --group GROUP`.",
     },
     Event {
         name: "end_offset_probed",

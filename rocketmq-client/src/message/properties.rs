@@ -72,6 +72,9 @@ pub(crate) const INSTANCE_ID: &str = "INSTANCE_ID";
 pub(crate) const WAIT_FOR_STORE: &str = "WAIT\u{1}true\u{2}";
 /// The property for the original topic of a message in a retry topic.
 pub(crate) const RETRY_TOPIC: &str = "RETRY_TOPIC";
+/// The property for the time at which POP first delivered a retried message, in milliseconds since the Unix
+/// epoch.
+pub(crate) const FIRST_POP_TIME: &str = "1ST_POP_TIME";
 /// The property in which a retried message keeps the broker-assigned id of its original record.
 pub(crate) const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The property for the region of the broker. Only brokers set it.

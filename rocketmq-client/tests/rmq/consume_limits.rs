@@ -30,7 +30,7 @@ fn line(broker: &EmbeddedBroker, mode: &str) -> String {
 async fn an_unreadable_message_has_a_line_on_standard_error() {
     let broker = broker(&[10_001, 10_000]).await;
     for (mode, code, consequence) in
-        [("pull", 1, "skipped as unreadable: 1"), ("pop", 0, "this attempt has failed")]
+        [("pull", 1, "attempts at unreadable messages: "), ("pop", 0, "this attempt has failed")]
     {
         let ended = rmq(&format!("{} --max-body-bytes 10000 --count 1", line(&broker, mode))).await;
         assert_eq!((ended.code, ended.out.len()), (Some(code), 10_001), "{}", ended.err);

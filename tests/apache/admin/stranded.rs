@@ -28,8 +28,9 @@ async fn a_look_at_a_backlog_is_refused_and_what_pop_has_taken_is_recovered() {
     let stranded = format!("5 in %RETRY%{name}_{name}@broker-a:0 (read only by POP consumers)");
     until(cluster, name, &stranded).await;
 
-    let second = member(cluster, name).await;
+    // A running member would move the messages itself.
     recover(cluster, name, &stranded).await;
+    let second = member(cluster, name).await;
     let mut ids = BTreeSet::new();
     for _ in 0..5 {
         let delivery = timeout(RESTART, second.receive()).await.unwrap().unwrap();
@@ -51,9 +52,12 @@ async fn a_pending_retry_is_recovered_after_a_change_to_pop() {
     failed.retry_after(Duration::from_secs(1)).await.unwrap();
     old.shutdown(BUDGET).await;
 
-    let new = client(cluster).pop_consumer(name, name).build().unwrap();
-    new.start().await.unwrap();
+    // An unordered consumer would move the message itself.
+    let ordered = client(cluster).pop_consumer(name, name).ordered().build().unwrap();
+    ordered.start().await.unwrap();
     recover(cluster, name, &format!("1 in %RETRY%{name}@broker-a:0 (read only by group consumers)")).await;
+    ordered.shutdown(BUDGET).await;
+    let new = client(cluster).pop_consumer(name, name).build().unwrap();
     let delivery = timeout(RESTART, new.receive()).await.unwrap().unwrap();
     assert_eq!((delivery.topic(), delivery.message_id(), delivery.attempt()), (name, &*id, 2));
     delivery.ack().await.unwrap();

@@ -347,6 +347,49 @@ async fn ordered_pop_gives_up_single_messages_of_a_batch_that_is_one_record() {
     assert_eq!(ids(&dead_letters(&client, name, 1).await), ["dead".to_owned()].into());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_message_becomes_a_dead_letter_that_can_be_resent() {
+    const BYTES: usize = 33 << 20;
+    let cases = servers("too-large").map(async |(cluster, namesrv, name)| {
+        create_topics(cluster, &name);
+        // A Zstandard frame whose blocks each stand for 128 KiB of zeros, and an empty last block.
+        let blocks = [2, 0, 0x10, 0].repeat(BYTES >> 17);
+        let frame = [&[0x28, 0xB5, 0x2F, 0xFD, 0, 0x58][..], &blocks, &[1, 0, 0]].concat();
+        crate::pop::outcomes::topic_at(cluster, &name).send_compressed(0x201, frame).await;
+        let limited = started(member(&client_at(namesrv), &name).max_attempts(2)).await;
+        let admin = client(cluster).admin().timeout(BUDGET);
+        let is_stored = async || {
+            let found = admin.dead_letters(&name, &DeadLetterFilter::default()).await.ok()?.pop()?.result;
+            found.ok()?.unreadable.pop()
+        };
+        tokio::select! {
+            received = limited.receive() => panic!("{received:?}"),
+            _ = wait(is_stored) => {}
+        }
+        let report = limited.shutdown(BUDGET).await;
+        assert_eq!((report.unreadable, report.dead_letters), (2, 1));
+
+        run(cluster, &format!("dlq resend -g {name} --mode group --yes")).await;
+        let raised = started(member(&client_at(namesrv), &name).max_body_bytes(BYTES)).await;
+        let resent = next(&raised).await;
+        assert_eq!((resent.topic(), resent.body().len()), (&*name, BYTES));
+    });
+    join_all(cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broadcasting_member_stores_its_dead_letter() {
+    let cases = servers("broadcast-letter").map(async |(cluster, namesrv, name)| {
+        cluster.create_topic(&name, 1).unwrap();
+        let sent = send(&client(cluster), orders(&name, 1)).await;
+        let folder = tempfile::tempdir().unwrap();
+        let member = started(member(&client_at(namesrv), &name).broadcast(folder.path().join("file"))).await;
+        next(&member).await.dead_letter("no such account").await.unwrap();
+        assert_eq!(ids(&dead_letters(&client(cluster), &name, 1).await), sent);
+    });
+    join_all(cases).await;
+}
+
 fn member(client: &Client, name: &str) -> GroupConsumerBuilder {
     client.group_consumer(name).subscribe(name, MessageFilter::All).start(QueuePosition::Earliest)
 }

@@ -284,6 +284,7 @@ async fn many_unreadable_messages_share_a_line_and_each_is_reported<C: Kind>() {
         Settings { max_attempts: Some(1), unreadable: Arc::clone(&reported), ..Settings::default() };
     let _running = run(&C::at(&cluster, settings), |_| ready(Ok(())));
     sleep(10 * SECOND).await;
+    lock(&reported).sort_unstable();
     assert_eq!(*lock(&reported), Vec::from_iter((0..100).map(Some)));
     let mut lines = log.lines();
     lines.retain(|line| line.message.starts_with("a message cannot be read"));

@@ -167,9 +167,9 @@ async fn a_failed_message_is_repeated_in_place_and_after_a_restart_until_it_is_g
     let member = started(setup.member("file").max_attempts(1)).await;
     next(&member).await.retry().await.unwrap();
     assert_eq!(member.shutdown(PATIENCE).await.dead_letters, 1);
-    assert_eq!(log.with_event("broadcast_message_discarded").len(), 1);
+    assert_eq!(log.with_event("message_dead_lettered").len(), 1);
     assert!(setup.offsets("file").contains(&json!(1)));
-    assert_eq!(["SCHEDULE_TOPIC_XXXX", "%DLQ%cache"].map(|topic| setup.broker.stored_count(topic)), [0, 0]);
+    assert_eq!(["SCHEDULE_TOPIC_XXXX", "%DLQ%cache"].map(|topic| setup.broker.stored_count(topic)), [0, 1]);
 }
 
 #[tokio::test]

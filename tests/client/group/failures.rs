@@ -5,14 +5,14 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rocketmq_client::HandlerError;
+use rocketmq_client::{HandlerError, MessageQueue};
 use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{
     failed_messages::delay_levels,
-    group_brokers::SEND_BACK,
-    group_network::{Cluster, Fault, Order, ack_all, logged, receive, record_of, run, started},
+    group_brokers::{SEND_BACK, retry_queue},
+    group_network::{Cluster, Fault, GROUP, Order, ack_all, logged, receive, record_of, run, started},
     network::{MS, PULL, SEND, lock},
     values::{SECOND, queue},
 };
@@ -123,7 +123,7 @@ async fn a_cancelled_retry_or_run_loses_no_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unreadable_and_deleted_messages_are_reported_and_block_nothing() {
+async fn an_unreadable_message_fails_until_it_is_a_dead_letter_and_deleted_ones_are_counted() {
     for order in Order::ALL {
         let (cluster, reported) = (Cluster::with(1, 5), Arc::new(Mutex::new(Vec::new())));
         // Flags the plain body as compressed.
@@ -131,16 +131,74 @@ async fn unreadable_and_deleted_messages_are_reported_and_block_nothing() {
         cluster.brokers().queue(&queue(0)).committed = Some(0);
         cluster.brokers().queue(&queue(0)).first = 2;
         let offsets = reported.clone();
-        let builder = order.of(cluster.member()).on_unreadable(move |error| {
+        let builder = order.of(cluster.member()).max_attempts(3).on_unreadable(move |error| {
             lock(&offsets).push(error.queue_offset());
             panic!("a defect");
         });
         let consumer = started(builder).await;
         assert_eq!(ack_all(&consumer).await, [2, 4]);
         let report = consumer.shutdown(SECOND).await;
-        assert_eq!((report.skipped, report.unreadable, cluster.committed(0)), (2, 1, 5));
-        assert_eq!(*lock(&reported), [Some(3)]);
+        assert_eq!((report.skipped, report.unreadable, cluster.committed(0)), (2, 3, 5));
+        assert!(matches!(lock(&reported)[..], [Some(3), _, _]));
+        let brokers = cluster.brokers();
+        let [letter] = &brokers.dead_letters[..] else { panic!("one dead letter") };
+        assert_eq!((&letter.body, letter.sys_flag), (&brokers.log[3].body, 1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_ordered_batch_passes_an_unreadable_message() {
+    let cluster = Cluster::with(1, 5);
+    cluster.brokers().log[2].sys_flag = 1;
+    let consumer = started(cluster.member().ordered()).await;
+    let all = 5.try_into().unwrap();
+    let batch = consumer.receive_batch(all).await.unwrap();
+    assert_eq!(Vec::from_iter(batch.iter().map(|it| record_of(it))), [0, 1]);
+    batch.into_iter().for_each(|delivery| delivery.ack());
+    timeout(60 * SECOND, consumer.receive_batch(all)).await.expect_err("no message");
+    consumer.shutdown(SECOND).await;
+    assert_eq!(cluster.committed(0), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_messages_stay_at_the_broker_while_it_takes_no_copies() {
+    let cluster = Cluster::with(1, 2_000);
+    cluster.brokers().log.iter_mut().for_each(|record| record.sys_flag = 1);
+    let host = cluster.host();
+    host.fail(SEND, Fault::Lose);
+    let consumer = started(host.member().max_buffered(100)).await;
+    timeout(4 * SECOND, consumer.receive()).await.expect_err("no message");
+    assert!(cluster.brokers().served < 500 && cluster.committed(0) == 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_outside_the_subscriptions_is_sent_back_until_it_is_a_dead_letter() {
+    for (topic, tag) in [("refunds", "paid"), ("orders", "shipped")] {
+        let cluster = Cluster::with(1, 0);
+        cluster.fill(&retry_queue(GROUP, "a"), 2);
+        for (record, (topic, tag)) in cluster.brokers().log.iter_mut().zip([(topic, tag), ("orders", "paid")])
+        {
+            (record.origin, record.tag) = (topic.into(), Some(tag.into()));
+        }
+        let client = cluster.host().client().build().unwrap();
+        let builder = client.group_consumer(GROUP).subscribe("orders", "paid".into()).max_attempts(2);
+        let consumer = started(builder).await;
+        assert_eq!(ack_all(&consumer).await, [1]);
+        let brokers = cluster.brokers();
+        let letter = brokers.dead_letters.iter().find(|letter| letter.message == 0).expect("a dead letter");
+        assert_eq!((&*letter.origin, letter.retries), (topic, 17));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_to_dead_letters_covers_every_retry() {
+    let cluster = Cluster::with(1, 0);
+    cluster.fill(&MessageQueue::new("%DLQ%shop", "a", 0), 0);
+    cluster.fill(&retry_queue(GROUP, "a"), 1);
+    cluster.brokers().log[0].origin = "refunds".into();
+    let client = cluster.host().client().build().unwrap();
+    let consumer = started(client.group_consumer(GROUP).subscribe("%DLQ%shop", "*".into())).await;
+    assert_eq!(ack_all(&consumer).await, [0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -104,7 +104,8 @@ async fn assert_batches(lengths: [usize; 3], batches: &[&[i64]]) -> anyhow::Resu
         assert_eq!(offsets(&pulled), expected);
         assert!(pull.oldest_unacked().is_some());
         pulled.iter().for_each(PulledMessage::ack);
-        assert!(pull.oldest_unacked().is_none());
+        // An unreadable message stays unacked.
+        assert_eq!(pull.oldest_unacked().is_some(), lengths.contains(&10_001));
     }
     Ok(())
 }

@@ -54,6 +54,11 @@ impl<'a> Topic<'a> {
         }
     }
 
+    /// Sends `body` as it is, with a `sys_flag` that names a compression.
+    pub(crate) async fn send_compressed(&self, sys_flag: i64, body: Vec<u8>) {
+        self.store(RawSend { sys_flag, ..self.raw() }, body).await;
+    }
+
     const fn raw(&self) -> RawSend<'a> {
         RawSend { topic: self.name, queue: 0, sys_flag: 0, is_batch: false }
     }
@@ -190,7 +195,7 @@ pub(crate) async fn plain_body_flagged_as_compressed(
     topic: Topic<'_>,
     order: fn(PopConsumerBuilder) -> PopConsumerBuilder,
 ) {
-    topic.store(RawSend { sys_flag: 1, ..topic.raw() }, b"plain".into()).await;
+    topic.send_compressed(1, b"plain".into()).await;
     topic.send(0, [1]).await;
     let reported = Arc::new(Mutex::new(Vec::new()));
     let consumer = build(order(topic.consumer(&topic.client())).max_attempts(2).on_unreadable({

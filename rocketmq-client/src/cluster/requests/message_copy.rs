@@ -24,8 +24,8 @@ use crate::{
         compression::{Compression, compress},
         namespace::Namespace,
         properties::{
-            self, DELAY, DELAYS, DISPATCH, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS, TIMER_DELIVER_MS,
-            UNIQ_KEY,
+            self, DELAY, DELAYS, DISPATCH, FIRST_POP_TIME, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS,
+            TIMER_DELIVER_MS, UNIQ_KEY,
         },
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         received::ReceivedMessage,
@@ -37,7 +37,10 @@ use crate::{
         route::DEFAULT_TOPIC,
         status::NO_SUCH_QUEUE,
     },
-    runtime::{system::spawn_blocking, tasks::joined},
+    runtime::{
+        system::{spawn_blocking, unix_millis},
+        tasks::joined,
+    },
 };
 
 /// A message that is ready to be sent to any broker.
@@ -160,13 +163,19 @@ impl<'a> MessageCopy<'a> {
         let mut push = |name: &str, value: &str| properties::push(&mut text, name, [value]);
         message.properties().filter(|(name, _)| is_copied(name)).for_each(|(name, value)| push(name, value));
         push(UNIQ_KEY, message.message_id());
-        push(RETRY_TOPIC, &self.original_topic);
+        // A retry has exactly one of these properties, by which groups that share its topic tell whose it is.
+        if matches!(target, CopyTarget::PopRetry { .. }) {
+            let now = unix_millis().to_string();
+            push(FIRST_POP_TIME, message.property(FIRST_POP_TIME).unwrap_or(&now));
+        } else {
+            push(RETRY_TOPIC, &self.original_topic);
+        }
         if message.property(ORIGIN_MESSAGE_ID).is_none() {
             push(ORIGIN_MESSAGE_ID, &message.offset_message_id().to_string());
         }
         match target {
             CopyTarget::Retry { delay_level } => {
-                let retries = i32::try_from(message.attempt() - 1).unwrap_or(i32::MAX);
+                let retries = i32::try_from(message.attempt().saturating_sub(1)).unwrap_or(i32::MAX);
                 push(DELAY, &SendBack::effective_level(delay_level, retries).to_string());
             }
             CopyTarget::PopRetry { delay, .. } if delay.as_millis() > 0 => {
@@ -196,7 +205,7 @@ async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
 }
 
 fn is_copied(property: &str) -> bool {
-    ![&DELAYS[..], &DISPATCH, &[UNIQ_KEY, RETRY_TOPIC], OF_THE_RECORD]
+    ![&DELAYS[..], &DISPATCH, &[UNIQ_KEY, RETRY_TOPIC, FIRST_POP_TIME], OF_THE_RECORD]
         .iter()
         .any(|names| names.contains(&property))
 }

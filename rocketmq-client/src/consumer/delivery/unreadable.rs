@@ -4,22 +4,23 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
 use super::handler::{message_log::MessageLog, report::Counters};
 use crate::{consumer::settings::ConsumerSettings, message::received::CorruptMessage};
 
-/// Logs `text`, counts the message, and calls the application's `on_unreadable`.
+/// Logs and counts the message, and calls the application's `on_unreadable`.
 ///
 /// Log lines are aggregated, but the callback sees every message. Its panics are caught, because the caller
 /// has other messages to deliver.
 pub(crate) fn report(
     error: &CorruptMessage,
-    text: &'static str,
     log: &Arc<MessageLog>,
     counters: &Counters,
     settings: &ConsumerSettings,
 ) {
+    let text = "a message cannot be read";
     log.warn_unreadable(text, error);
     counters.add_unreadable();
     if let Some(hook) = &settings.on_unreadable
@@ -31,3 +32,7 @@ pub(crate) fn report(
         );
     }
 }
+
+/// The redelivery delay for an unreadable message. It is short: another consumer may be able to read the
+/// message, but waiting does not help.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);

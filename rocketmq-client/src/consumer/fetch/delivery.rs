@@ -19,6 +19,8 @@ use tokio::time::Instant;
 use super::{
     buffer::{Phase, QueueState, Ticket},
     fetcher::{Fetcher, Topic},
+    settings::JAVA_ATTEMPTS,
+    undeliverable::{MIN_PAUSE, Undeliverable},
 };
 use crate::{
     consumer::{
@@ -46,6 +48,8 @@ pub(crate) struct Fetched {
     traced: Option<Box<TracedProcessing>>,
     /// When the processing began. `None` once a failure is recorded, or if the consumer keeps no statistics.
     began: Option<Instant>,
+    /// Set if the consumer only holds the message in order to fail it. `message` may then lack its body.
+    pub(super) undeliverable: Option<Box<Undeliverable>>,
 }
 
 /// Who is responsible for a message, which determines what dropping it means.
@@ -70,6 +74,7 @@ impl Fetched {
             custody: Custody::Consumer,
             traced: None,
             began,
+            undeliverable: None,
         }
     }
 
@@ -132,11 +137,19 @@ impl Fetched {
         }
         let settings = &self.fetcher.settings;
         let attempt = self.attempt();
-        let destination = settings.retry.destination(action, attempt, settings.attempt_limit());
+        let is_unsubscribed = matches!(self.undeliverable.as_deref(), Some(Undeliverable::Unsubscribed(_)));
+        let destination = match settings.attempt_limit().max(JAVA_ATTEMPTS) {
+            // No handler has failed, so the application's policy does not apply. The brokers' delays give a
+            // deployment hours to end.
+            max_attempts if is_unsubscribed && attempt < max_attempts => {
+                Destination::Retry { delay: None, max_attempts }
+            }
+            _ => settings.retry.destination(action, attempt, settings.attempt_limit()),
+        };
         let in_place = match destination {
             // The next owner of the queue receives the message, so a copy would be a duplicate.
             _ if self.is_revoked() => Some(Duration::ZERO),
-            Destination::Retry { delay, .. } if settings.retries_in_place() => {
+            Destination::Retry { delay, .. } if settings.retries_in_place() && !is_unsubscribed => {
                 Some(delay.unwrap_or(DEFAULT_DELAY))
             }
             Destination::Retry { .. } | Destination::DeadLetters => None,
@@ -148,8 +161,7 @@ impl Fetched {
         Ok(())
     }
 
-    /// Sends a copy to `destination`, and finishes the message once a broker has stored it. A consumer
-    /// without a dead-letter queue skips the message instead.
+    /// Sends a copy to `destination`, and finishes the message once a broker has stored it.
     fn send<'a>(
         &'a mut self,
         destination: Destination,
@@ -157,49 +169,31 @@ impl Fetched {
     ) -> BoxFuture<'a, Result<(), SettleError>> {
         boxed(async move {
             let fetcher = Arc::clone(&self.fetcher);
-            let is_dead = matches!(destination, Destination::DeadLetters);
-            let is_given_up = is_dead && !fetcher.settings.rules.has_dead_letters;
-            if !is_given_up {
-                // If the queue was removed, its next owner receives the message, so a copy would be a
-                // duplicate.
-                if self.read(|_| ()).is_none() {
-                    return Ok(());
-                }
-                if let Err(error) = fetcher.retries.send(&self.message, destination).await {
-                    let (event, text) = (
-                        "send_back_failed",
-                        "a failed message could not be sent back to the broker, so it is repeated in place",
-                    );
-                    self.topic_of_queue().context.log.warn(
-                        event,
-                        text,
-                        Some(&self.message),
-                        &error.to_string(),
-                    );
-                    self.repeat(SEND_BACK_PAUSE);
-                    return Err(error);
-                }
+            // If the queue was removed, its next owner receives the message, so a copy would be a duplicate.
+            if self.read(|_| ()).is_none() {
+                return Ok(());
             }
-            if is_dead {
+            if let Err(error) = fetcher.retries.send(&self.message, destination).await {
+                let (event, text) = (
+                    "send_back_failed",
+                    "a failed message could not be sent back to the broker, so it is repeated in place",
+                );
+                self.topic_of_queue().context.log.warn(event, text, Some(&self.message), &error.to_string());
+                self.repeat(SEND_BACK_PAUSE);
+                return Err(error);
+            }
+            if matches!(destination, Destination::DeadLetters) {
                 fetcher.deliveries.counters.add_dead_letter();
-                let (event, text) = if is_given_up {
-                    (
-                        "broadcast_message_discarded",
-                        "a broadcast message was discarded after its last attempt failed",
-                    )
-                } else {
-                    ("message_dead_lettered", "a message was moved to the dead-letter queue")
-                };
                 let id = Excerpt::name(self.message_id()).into_cow();
                 let topic = Excerpt::name(self.topic()).into_cow();
                 tracing::warn!(
-                    event,
+                    event = "message_dead_lettered",
                     message_id = &*id,
                     attempts = self.attempt(),
                     group = &*fetcher.group,
                     topic = &*topic,
                     reason,
-                    "{text}"
+                    "a message was moved to the dead-letter queue"
                 );
             }
             self.finish(Ok(()));
@@ -263,13 +257,22 @@ impl Fetched {
 
     /// Retries the message in place after `delay`, with the next attempt number.
     fn repeat(&mut self, delay: Duration) {
-        self.message.set_attempt(self.message.attempt().saturating_add(1));
+        let attempt = self.message.attempt().saturating_add(1);
+        self.message.set_attempt(attempt);
+        if let Some(undeliverable) = &mut self.undeliverable {
+            undeliverable.set_attempt(attempt);
+        }
         self.put_back(delay);
     }
 
     /// Returns the message to the buffer, for redelivery after `pause`. Does nothing if the ticket was
     /// already returned.
     fn put_back(&self, pause: Duration) {
+        if let Some(undeliverable) = &self.undeliverable {
+            let due = Instant::now() + pause.max(MIN_PAUSE);
+            self.end(|queue| queue.repeat_entry(self.ticket, undeliverable.content(), Some(due)));
+            return;
+        }
         let due = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.end(|queue| queue.repeat(self.ticket, self.message.clone().into(), due));
     }
@@ -315,7 +318,7 @@ impl Fetched {
         let message = self.message.clone();
         let fetcher = Arc::clone(&self.fetcher);
         let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
-        let mut last = Self { message, fetcher, has_ended, traced: None, ..*self };
+        let mut last = Self { message, fetcher, has_ended, traced: None, undeliverable: None, ..*self };
         // If no broker accepts the dead letter, `send` logs the error and retries the message in place.
         self.fetcher
             .client

@@ -15,7 +15,7 @@ use std::{
 };
 
 use rocketmq_transport::Peer;
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -24,6 +24,7 @@ use super::{
     settings::FetchSettings,
     statistics::TopicStatistics,
     topic_age::TopicAges,
+    undeliverable::MAX_FAILING,
     verified::VerifiedBrokers,
 };
 use crate::{
@@ -62,6 +63,8 @@ pub(crate) struct Fetcher {
     pub(crate) window: Arc<Window<Buffer>>,
     pub(crate) store: Arc<OffsetStore>,
     pub(super) retries: RetrySender,
+    /// Has a permit for each undeliverable message that may be failed in the background.
+    pub(super) failing: Arc<Semaphore>,
     pub(super) verified: VerifiedBrokers,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
@@ -182,6 +185,7 @@ impl Fetcher {
             topics: topics.into_iter().map(topic).collect(),
             window: Arc::new(Window::new(buffer, limits, prefetch)),
             retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
+            failing: Arc::new(Semaphore::new(MAX_FAILING)),
             verified: VerifiedBrokers::default(),
             closing: client.tasks.shutdown_token(),
             stopping: CancellationToken::new(),
@@ -332,8 +336,7 @@ impl Fetcher {
 
     pub(super) fn report_unreadable(&self, topic: usize, error: &CorruptMessage) {
         let Topic { context, settings, .. } = &self.topics[topic];
-        let text = "a message cannot be read and is skipped";
-        unreadable::report(error, text, &context.log, &self.deliveries.counters, settings);
+        unreadable::report(error, &context.log, &self.deliveries.counters, settings);
     }
 
     pub(crate) fn skipped_and_truncated(&self) -> (u64, u64) {

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     consumer::{
         long_poll::HOLD_INTERVAL,
-        offsets::stranded::{OwnRetries, warn_of_stranded},
+        offsets::stranded::{self, OwnRetries},
         status::load::{self, Observation, QueueObservation},
     },
     observe::load::Bottleneck,
@@ -21,8 +21,9 @@ use crate::{
 };
 
 /// Keeps the consumer's load report up to date. `awaits_queue` returns whether another member still owns a
-/// queue that is assigned to this member. Never returns.
-pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool) {
+/// queue that is assigned to this member. Also looks for retries outside the retry topic of `own`. Never
+/// returns.
+pub(crate) async fn run(fetcher: &Arc<Fetcher>, own: OwnRetries<'_>, awaits_queue: impl Fn() -> bool) {
     let observe = || {
         let mut observation = Observation {
             max_rate: fetcher.window.max_rate(),
@@ -39,20 +40,19 @@ pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool)
     tokio::join!(
         load::run(fetcher.monitor(), &fetcher.client.routes, observe),
         measure_stalled(fetcher),
-        check_retry_topics(fetcher)
+        check_retry_topics(fetcher, own)
     );
 }
 
-/// Warns about retries left behind by another kind of consumer, which the lag does not include.
-async fn check_retry_topics(fetcher: &Fetcher) {
+/// Recovers retries left behind by another kind of consumer, which the lag does not include.
+async fn check_retry_topics(fetcher: &Fetcher, own: OwnRetries<'_>) {
     let Fetcher { settings, store, topics, .. } = fetcher;
     if settings.is_read_only || store.file.is_some() {
         // Read-only and broadcasting consumers are not responsible for the group's backlog.
         return;
     }
-    let own = if settings.rules.has_retry_topic { OwnRetries::Group } else { OwnRetries::None };
     let topics = Vec::from_iter(topics.iter().map(|topic| Arc::clone(&topic.name)));
-    warn_of_stranded(store, &topics, own).await;
+    stranded::watch(store, &topics, own).await;
 }
 
 fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer) {

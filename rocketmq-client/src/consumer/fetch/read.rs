@@ -10,12 +10,14 @@ use crate::{
     consumer::long_poll::MAX_BATCH,
     message::{
         queue::MessageQueue,
-        received::{BufferedMessage, CorruptMessage, CorruptMessageKind, PackedMessage},
+        received::{BufferedMessage, CorruptMessage, CorruptMessageKind, PackedMessage, Storage},
+        retry::is_foreign_to_members,
     },
     protocol::consume::pull::PullResponse,
 };
 
-/// Decodes the response to a pull from `offset`. Messages that the filter rejects are left out.
+/// Decodes the response to a pull from `offset`. Messages that the filter rejects are left out, and so are
+/// the retries of another group.
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
     let settings = &queue.topic().settings;
     let name = &queue.name;
@@ -32,8 +34,14 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
         None => read_packed(settings.messages(body, name.shared_broker()), name, offset, response),
     };
     let bounds = entries.iter().find_map(stored).zip(entries.iter().rev().find_map(stored));
+    let is_foreign = |message: &PackedMessage| {
+        let group = || queue.fetcher.client.routes.namespace().qualify(&queue.fetcher.group);
+        settings.is_optional && is_foreign_to_members(&message.header, &group())
+    };
     entries.retain(|entry| match &entry.content {
-        EntryContent::Message(BufferedMessage::Packed(message)) => settings.accepts(message),
+        EntryContent::Message(BufferedMessage::Packed(message)) => {
+            settings.accepts(message) && !is_foreign(message)
+        }
         EntryContent::Message(BufferedMessage::InResponse(_))
         | EntryContent::Unreadable(_)
         | EntryContent::Failure(_) => true,
@@ -43,7 +51,11 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
             EntryContent::Message(message) => {
                 queue.fetcher.settings.order.entry(&queue.fetcher.group, message)
             }
-            EntryContent::Unreadable(_) | EntryContent::Failure(_) => entry,
+            EntryContent::Unreadable(ref error) => BufferEntry {
+                key: Some(queue.fetcher.settings.order.key_without_body(error.header())),
+                ..entry
+            },
+            EntryContent::Failure(_) => entry,
         };
         entries = entries.into_iter().map(keyed).collect();
     }
@@ -84,8 +96,11 @@ fn read_packed(
                     return (entries, read_to);
                 }
                 // The record's offset may be corrupt too, and must not move the position past other messages.
+                // Only a batch record can begin before the position.
+                let is_batch = error.header().is_some_and(|it| it.storage() == Storage::BatchRecord);
                 let claimed = error
                     .queue_offset()
+                    .filter(|_| is_batch)
                     .map(|stored| stored.saturating_add(response.offset_delta.unwrap_or(0)));
                 let at = claimed.map_or(read_to, |claimed| claimed.min(read_to));
                 read_to = read_to.max(at.saturating_add(1));
@@ -175,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_cannot_be_read_is_skipped_and_hides_no_other() {
+    fn a_message_that_cannot_be_read_hides_no_other() {
         let mut magic = record(6);
         let mut body = record(7);
         magic[4] = 0;

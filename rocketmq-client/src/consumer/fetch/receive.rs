@@ -17,6 +17,7 @@
 use std::{collections::BTreeSet, num::NonZeroU32, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select, select_all};
+use rocketmq_transport::{ErrorChain, Excerpt};
 use rustc_hash::FxHashSet;
 use tokio::{
     sync::futures::Notified,
@@ -27,21 +28,28 @@ use tokio_util::sync::CancellationToken;
 use super::{
     buffer::{BatchKeys, Buffer, DueSignals, EntryContent, Phase, QueueState, Stall, Ticket},
     delivery::Fetched,
-    fetcher::{Fetcher, Queue},
+    fetcher::{Fetcher, Queue, Topic},
+    undeliverable::{MIN_PAUSE, Undeliverable},
 };
 use crate::{
     consumer::{
         delivery::{
             handler::{
                 context::HandlerContext,
+                error::FailureAction,
                 report::{Handled, InProgress},
                 supervisor::{Processed, Supervisor},
             },
             receive::{Batch, DeliverySource, Receiver},
             state::DeliveryState,
+            unreadable,
         },
         error::ReceiveError,
         status::monitor::TopicMonitor,
+    },
+    message::{
+        queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
+        received::{CorruptMessageKind, ReceivedMessage},
     },
     observe::ConsumerObserver,
 };
@@ -119,8 +127,10 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         let fetcher = self.fetcher;
         let phase = fetcher.remove_stale(batch);
         if fetcher.settings.is_ordered() {
-            while fetcher.fill_in_order(batch) == Filled::SkippedUnreadable {}
-            if batch.is_full() || fetcher.delays_other_queues(batch) {
+            if fetcher.fill_in_order(batch) == Filled::Blocked
+                || batch.is_full()
+                || fetcher.delays_other_queues(batch)
+            {
                 return false;
             }
         } else {
@@ -131,7 +141,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
             while !batch.is_full()
                 && let Some(begun) = fetcher.take(now, |buffer, _| buffer.next(now, is_message))
             {
-                batch.extend(fetcher.open(begun, now).and_then(Result::ok));
+                batch.extend(fetcher.open(begun, now, Fetcher::reject).and_then(Result::ok));
             }
         }
         if phase == BatchPhase::Draining {
@@ -206,8 +216,8 @@ enum BatchPhase {
 enum Filled {
     /// The batch is full, or no further message can join it now.
     Done,
-    /// Skipping an unreadable message may have released an ordering key, so the caller must call again.
-    SkippedUnreadable,
+    /// The next message is undeliverable. It gets its attempt after the batch, and none may overtake it.
+    Blocked,
 }
 
 impl Fetcher {
@@ -221,8 +231,8 @@ impl Fetcher {
         };
         loop {
             let entry = self.take(now, begin)?;
-            // If the entry is unreadable, go on to the next one.
-            if let Some(next) = self.open(entry, now) {
+            // If the entry is undeliverable, go on to the next one.
+            if let Some(next) = self.open(entry, now, Self::reject) {
                 return Some(next);
             }
         }
@@ -241,31 +251,99 @@ impl Fetcher {
         output
     }
 
-    /// Unpacks an entry taken from the buffer into a message or an error, outside the lock. An unreadable
-    /// message is reported and finished, and yields `None`.
+    /// Unpacks an entry taken from the buffer into a message or an error, outside the lock. An undeliverable
+    /// entry is passed to `otherwise`, which must return its ticket, and yields `None`.
     fn open(
         self: &Arc<Self>,
         (ticket, content): (Ticket, EntryContent),
         now: Instant,
+        otherwise: fn(&Arc<Self>, Ticket, Undeliverable),
     ) -> Option<Result<Fetched, ReceiveError>> {
-        let failure = match content {
+        let undeliverable = match content {
             EntryContent::Message(message) => match message.unpack() {
-                Ok(message) => return Some(Ok(Fetched::new(message, Arc::clone(self), ticket, now))),
-                Err(error) => {
-                    self.report_unreadable(ticket.queue.topic, &error);
-                    None
+                Ok(retry) if self.topics[ticket.queue.topic].settings.is_optional && !self.covers(&retry) => {
+                    Undeliverable::Unsubscribed(retry)
                 }
+                Ok(message) => return Some(Ok(Fetched::new(message, Arc::clone(self), ticket, now))),
+                Err(error) => Undeliverable::Unreadable(error),
             },
-            EntryContent::Unreadable(error) => {
-                self.report_unreadable(ticket.queue.topic, &error);
-                None
+            EntryContent::Unreadable(error) => Undeliverable::Unreadable(*error),
+            EntryContent::Failure(error) => {
+                self.finish(ticket);
+                return Some(Err(*error));
             }
-            EntryContent::Failure(error) => Some(*error),
         };
-        // No `Fetched` owns the ticket, so it is returned here. The report comes first, so that no commit
-        // passes an unreported message.
+        otherwise(self, ticket, undeliverable);
+        None
+    }
+
+    /// Whether the subscriptions may include a message of the retry topic. Only brokers evaluate SQL.
+    fn covers(&self, retry: &ReceivedMessage) -> bool {
+        let covers = |Topic { name, settings, .. }: &Topic| {
+            // When Java's client sends back a dead letter, the retry names the letter's original topic.
+            name.starts_with(DEAD_LETTER_PREFIX)
+                || (**name == *retry.topic() && settings.filter.accepts(|| retry.tag()))
+        };
+        // An operator may deliver any message, and one that was sent to a retry topic names no other topic.
+        !retry.queue().topic().starts_with(RETRY_PREFIX)
+            || retry.topic().starts_with(RETRY_PREFIX)
+            || self.topics.iter().any(covers)
+    }
+
+    /// Reports an undeliverable entry, and fails it in the background.
+    fn reject(self: &Arc<Self>, ticket: Ticket, entry: Undeliverable) {
+        let Ok(permit) = Arc::clone(&self.failing).try_acquire_owned() else {
+            return self.postpone(ticket, &entry, Some(MIN_PAUSE));
+        };
+        let (action, reason) = match &entry {
+            Undeliverable::Unreadable(error) => {
+                self.report_unreadable(ticket.queue.topic, error);
+                // A copy gets a new checksum, so its damaged body would look intact to the next attempt.
+                let action = match error.kind() {
+                    CorruptMessageKind::Checksum if !self.settings.retries_in_place() => {
+                        FailureAction::DeadLetter
+                    }
+                    _ => FailureAction::RetryAfter(unreadable::RETRY_DELAY),
+                };
+                (action, ErrorChain::new(error).to_string())
+            }
+            Undeliverable::Unsubscribed(retry) => {
+                let reason =
+                    format!("no subscription covers this message of {}", Excerpt::name(retry.topic()));
+                self.topics[ticket.queue.topic].context.log.warn(
+                    "retry_not_subscribed",
+                    "a retry does not match this member's subscriptions, and is sent back",
+                    Some(retry),
+                    &reason,
+                );
+                (FailureAction::Retry, reason)
+            }
+        };
+        if !ticket.is_message {
+            // The record precedes the queue's position.
+            return self.finish(ticket);
+        }
+        let Some(header) = entry.header().cloned() else {
+            // There is nothing to make a dead letter of, so the record holds its offset.
+            return self.postpone(ticket, &entry, Some(unreadable::RETRY_DELAY));
+        };
+        let mut failed = Fetched::new(header, Arc::clone(self), ticket, Instant::now());
+        failed.undeliverable = Some(Box::new(entry));
+        self.client.tasks.spawn_to_end(async move {
+            fail_while_owned(failed, action, &reason).await;
+            drop(permit);
+        });
+    }
+
+    /// Returns an undeliverable entry to the buffer, without counting an attempt.
+    fn postpone(&self, ticket: Ticket, entry: &Undeliverable, pause: Option<Duration>) {
+        let (content, due) = (entry.content(), pause.map(|pause| Instant::now() + pause));
+        self.update(|buffer| buffer.update(ticket.queue, |queue| queue.repeat_entry(ticket, content, due)));
+    }
+
+    /// Returns a ticket that no [`Fetched`] owns.
+    fn finish(&self, ticket: Ticket) {
         self.update(|buffer| buffer.update(ticket.queue, |queue| queue.finish(ticket)));
-        failure.map(Err)
     }
 
     /// Returns the stale messages of `batch` to the buffer: those whose queue was repositioned, paused or
@@ -301,9 +379,9 @@ impl Fetcher {
         while !batch.is_full()
             && let Some(begun) = self.take(now, |buffer, _| buffer.next_in_batch(first, &mut keys, now))
         {
-            match self.open(begun, now) {
+            match self.open(begun, now, |this, ticket, entry| this.postpone(ticket, &entry, None)) {
                 Some(next) => batch.extend(next.ok()),
-                None => return Filled::SkippedUnreadable,
+                None => return Filled::Blocked,
             }
         }
         Filled::Done
@@ -429,17 +507,19 @@ impl Supervisor for Fetcher {
             Some(&delivery),
             &failure.reason,
         );
-        let queue = queue_of(&delivery);
-        // This future is boxed below, to keep each worker's task small.
-        let failed = async {
-            tokio::select! {
-                biased;
-                _ = delivery.fail(failure.action(), &failure.reason) => {}
-                // The queue's next owner receives the message anyway, so stop sending the copy.
-                () = until_released(queue) => {}
-            }
-        };
-        Box::pin(failed).await;
+        // The future is boxed to keep each worker's task small.
+        Box::pin(fail_while_owned(delivery, failure.action(), &failure.reason)).await;
+    }
+}
+
+/// Fails `delivery`. If its queue is released meanwhile, the next owner receives the message anyway, so no
+/// copy is sent.
+async fn fail_while_owned(delivery: Fetched, action: FailureAction, reason: &str) {
+    let queue = queue_of(&delivery);
+    tokio::select! {
+        biased;
+        _ = delivery.fail(action, reason) => {}
+        () = until_released(queue) => {}
     }
 }
 

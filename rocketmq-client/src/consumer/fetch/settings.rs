@@ -59,9 +59,6 @@ pub(crate) struct Rules {
     /// Whether an unordered consumer sends failed messages to the retry topic. Otherwise they are retried
     /// from the local buffer.
     pub(crate) has_retry_topic: bool,
-    /// Whether a message goes to the dead-letter queue after its last attempt. Otherwise it is logged and
-    /// skipped.
-    pub(crate) has_dead_letters: bool,
     /// Whether dropping a delivery counts as a failure. Otherwise the message blocks the committed
     /// offset, or is redelivered if the consumer is ordered.
     pub(crate) drop_is_failure: bool,
@@ -168,8 +165,7 @@ impl Order {
         // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();
         let key = match self {
-            Self::None | Self::Queue => 0,
-            Self::ShardingKey => hash(message.header.sharding_key()),
+            Self::None | Self::Queue | Self::ShardingKey => self.key_without_body(Some(&message.header)),
             Self::Key(key) => message
                 .clone()
                 .unpack()
@@ -179,6 +175,14 @@ impl Order {
         };
         BufferEntry::new(BufferedMessage::Packed(message), Some(key))
     }
+
+    /// The key of a message of which at most the `header` can be read.
+    pub(super) fn key_without_body(&self, header: Option<&ReceivedMessage>) -> u64 {
+        match self {
+            Self::None | Self::Queue | Self::Key(_) => 0,
+            Self::ShardingKey => hash(header.and_then(ReceivedMessage::sharding_key)),
+        }
+    }
 }
 
 fn hash(key: impl Hash) -> u64 {
@@ -186,4 +190,4 @@ fn hash(key: impl Hash) -> u64 {
 }
 
 /// The first delivery plus 16 retries, the default `maxReconsumeTimes` of Java's concurrent listeners.
-const JAVA_ATTEMPTS: u32 = 17;
+pub(super) const JAVA_ATTEMPTS: u32 = 17;

@@ -161,8 +161,8 @@ impl GroupConsumerBuilder {
     /// Each member needs its own file, on storage that survives a restart. A missing file is created. The
     /// member also uses `<file>.lock` and `<file>.tmp`.
     ///
-    /// Broadcasting uses neither the retry topic nor the dead-letter queue. A failed message is retried in
-    /// place, and a message that would become a dead letter is logged and skipped.
+    /// A failed message is retried in place. The members share the group's dead-letter queue, where each of
+    /// them stores its own copy of a message that it gives up.
     ///
     /// A broker with `enableBroadcastOffsetStore` does not record the member's progress, because the member
     /// does not pull on the connection on which it has registered.
@@ -347,10 +347,11 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a callback for each message that cannot be decoded. It runs before the offset moves past the
-    /// message. Default: none.
+    /// Sets a callback for each attempt at a message that cannot be decoded. Default: none.
     ///
-    /// Such messages are always logged and counted. The callback should not block. Panics are caught.
+    /// Such a message never reaches the application. The attempt is logged, counted and fails, and the next
+    /// one follows after 1 s, until [`max_attempts`](Self::max_attempts) makes the message a dead letter. The
+    /// callback should not block. Panics are caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.common.on_unreadable = Some(Arc::new(report));
         self
@@ -502,7 +503,6 @@ impl fmt::Debug for GroupConsumerBuilder {
 const CLUSTERING: Rules = Rules {
     is_exclusive: true,
     has_retry_topic: true,
-    has_dead_letters: true,
     drop_is_failure: true,
     fills_gaps: true,
     has_strict_quotas: false,
@@ -514,12 +514,11 @@ const CLUSTERING: Rules = Rules {
     young_queues: Uncommitted::Zero,
 };
 
-/// The rules of a member that reads all queues. The retry topic and the dead letters belong to the whole
-/// group, so it uses neither.
+/// The rules of a member that reads all queues. The retry topic belongs to the whole group, so it does not
+/// use it.
 const BROADCASTING: Rules = Rules {
     is_exclusive: false,
     has_retry_topic: false,
-    has_dead_letters: false,
     // Failed messages stay in the buffer, and one queue must not fill it with them.
     has_strict_quotas: true,
     // Each new instance has a new file, and would otherwise read the whole topic.

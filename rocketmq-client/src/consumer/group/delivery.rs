@@ -81,8 +81,7 @@ impl GroupDelivery {
         self.0.fail(FailureAction::RetryAfter(delay), RETRIED).await
     }
 
-    /// Moves the message to the dead-letter queue `%DLQ%<group>`, and logs `reason`. A broadcasting member
-    /// only logs and counts the message.
+    /// Moves the message to the dead-letter queue `%DLQ%<group>`, and logs `reason`.
     ///
     /// # Errors
     ///

@@ -109,9 +109,9 @@ pub struct GroupShutdownReport {
     /// Finished messages that the next owner receives again, because they follow an unfinished message.
     /// Behind a [stuck key](crate::GroupConsumerBuilder::ordered_by_key), this count is an upper bound.
     pub repeated: u64,
-    /// Messages that this member moved to the dead-letter queue, or gave up on if it broadcasts.
+    /// Messages that this member moved to the dead-letter queue.
     pub dead_letters: u64,
-    /// Messages that were skipped because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
+    /// Attempts at messages that [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
     pub unreadable: u64,
     /// Messages that a broker deleted before they were pulled.
     pub skipped: u64,

@@ -1,114 +1,315 @@
-//! Warns about messages in a retry topic that belongs to the group, but that this consumer does not read.
+//! Recovers the messages in a retry topic that belongs to the group, but that this consumer does not read.
 //!
 //! Group consumers retry through `%RETRY%<group>`, while unordered POP consumers use a separate topic. A
 //! group that switches its kind of consumer leaves its pending retries behind, and its lag does not show
-//! them.
+//! them. One consumer of the new kind copies them to its own retry topic, and a consumer that may not warns.
+//!
+//! Each message is copied before the offset passes it, so a second reader can only cause duplicates.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, iter, sync::Arc, time::Duration};
 
-use rocketmq_transport::Peer;
-use tokio::time::{Instant, sleep_until};
+use bytes::Bytes;
+use rocketmq_transport::{Excerpt, Peer};
+use tokio::time::sleep;
 
 use super::store::OffsetStore;
 use crate::{
+    address::identity::{hands_over, takes_a_share},
+    admin::{
+        Admin, StrandedRetries,
+        recover::{Recovered, Recovery},
+    },
     cluster::requests::{optional::optional_call, queue_offsets::QueueOffsets},
+    compatibility::Feature,
+    error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
     offsets::readable_queues,
     protocol::{
-        consume::receipt_handle::RetryFlag,
+        code,
+        consume::{consumer_list::ConsumerGroup, receipt_handle::RetryFlag},
         offsets::{
             committed_offset::Uncommitted,
             offset::{MaxOffset, MinOffset},
         },
+        operation,
     },
     runtime::futures::{BoxFuture, boxed},
 };
 
 /// The retry topic that a consumer reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OwnRetries {
-    Group,
+pub(crate) enum OwnRetries<'a> {
+    Group { member_id: &'a str },
     Pop,
     None,
 }
 
-/// Checks the retry topics that this consumer does not read, and warns once for each that has unread
-/// messages.
-pub(crate) fn warn_of_stranded<'a>(
+/// Keeps checking the retry topics that this consumer of `topics` does not read. Never returns.
+pub(crate) fn watch<'a>(
     store: &'a OffsetStore,
     topics: &[Arc<str>],
-    own: OwnRetries,
+    own: OwnRetries<'a>,
 ) -> BoxFuture<'a, ()> {
-    let mut retry_topics = other_retry_topics(store, topics, own);
-    boxed(async move {
-        let began = Instant::now();
-        for delay in CHECKS {
-            sleep_until(began + delay).await;
-            for (topic, retry_topic) in std::mem::take(&mut retry_topics) {
-                match unread_in_topic(store, &retry_topic).await {
-                    0 => retry_topics.push((topic, retry_topic)),
-                    messages => tracing::warn!(
-                        event = "retries_stranded", group = %store.group, %topic, %retry_topic, messages,
-                        "messages wait in a retry topic that only another kind of consumer reads"
-                    ),
+    let group = store.client.routes.namespace().qualify(&store.group).into_owned();
+    let watch = Watch { store, group, own };
+    let sources = watch.sources(topics);
+    boxed(async move { watch.run(&sources).await })
+}
+
+struct Watch<'a> {
+    store: &'a OffsetStore,
+    /// Includes the namespace.
+    group: String,
+    own: OwnRetries<'a>,
+}
+
+/// A retry topic that the consumer does not read.
+struct Source {
+    /// The subscribed topic.
+    topic: Arc<str>,
+    /// Includes the namespace.
+    name: Arc<str>,
+    /// `None` for the retry topic of members.
+    pop: Option<RetryFlag>,
+}
+
+/// The unread messages in one queue of a [`Source`].
+struct Unread<'a> {
+    source: &'a Source,
+    master: Peer,
+    retries: StrandedRetries,
+    /// Whether the group has an offset in the queue.
+    is_used: bool,
+}
+
+/// What has become of [`Unread`] messages.
+enum Verdict {
+    Moved,
+    /// Another consumer reads or moves them, or they belong to another group.
+    Left,
+    /// The consumer cannot move them yet, for this reason.
+    Delayed(String),
+    /// The consumer may not move them, for this reason.
+    Stranded(String),
+}
+
+impl Watch<'_> {
+    fn sources(&self, topics: &[Arc<str>]) -> Vec<Source> {
+        let namespace = self.store.client.routes.namespace();
+        let mut sources = Vec::new();
+        for topic in topics.iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
+            let mut add =
+                |name: &str, pop| sources.push(Source { topic: Arc::clone(topic), name: name.into(), pop });
+            if !matches!(self.own, OwnRetries::Group { .. }) {
+                add(&format!("{RETRY_PREFIX}{}", self.group), None);
+            }
+            if self.own != OwnRetries::Pop {
+                for flag in [RetryFlag::RetryV1, RetryFlag::RetryV2] {
+                    add(&flag.topic_name(&self.group, &namespace.qualify(topic)), Some(flag));
                 }
             }
         }
-    })
-}
+        sources
+    }
 
-/// Pairs of a subscribed topic and a retry topic. The name of the retry topic includes the namespace.
-fn other_retry_topics(
-    store: &OffsetStore,
-    topics: &[Arc<str>],
-    own: OwnRetries,
-) -> Vec<(Arc<str>, Arc<str>)> {
-    let namespace = store.client.routes.namespace();
-    let group = namespace.qualify(&store.group);
-    let mut pairs = Vec::new();
-    for topic in topics.iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
-        let mut add = |name: &str| pairs.push((Arc::clone(topic), name.into()));
-        if own != OwnRetries::Group {
-            add(&format!("{RETRY_PREFIX}{group}"));
-        }
-        if own != OwnRetries::Pop {
-            for flag in [RetryFlag::RetryV1, RetryFlag::RetryV2] {
-                add(&flag.topic_name(&group, &namespace.qualify(topic)));
+    async fn run(&self, sources: &[Source]) {
+        let mut warned = BTreeSet::new();
+        let mut pause = FIRST_PAUSE;
+        loop {
+            sleep(pause).await;
+            let is_overdue = pause >= OVERDUE_PAUSE;
+            pause = MAX_PAUSE.min(pause * PAUSE_FACTOR);
+            let mut found = Vec::new();
+            for source in sources {
+                found.extend(self.unread_in_topic(source).await);
+            }
+            if !found.is_empty() {
+                sleep(STANDSTILL).await;
+            }
+            for unread in &found {
+                let Source { topic, name, .. } = unread.source;
+                let reason = match self.recover(unread).await {
+                    Verdict::Moved => {
+                        // Further retries are probably on their way.
+                        pause = FIRST_PAUSE * PAUSE_FACTOR;
+                        continue;
+                    }
+                    Verdict::Delayed(reason) if is_overdue => reason,
+                    Verdict::Left | Verdict::Delayed(_) => continue,
+                    Verdict::Stranded(reason) => reason,
+                };
+                if warned.insert(name) {
+                    let of_topic = found.iter().filter(|it| it.source.name == *name);
+                    let messages = of_topic.map(|it| it.retries.count()).fold(0, u64::saturating_add);
+                    tracing::warn!(
+                        event = "retries_stranded", group = %self.store.group, %topic, retry_topic = %name,
+                        messages, reason,
+                        "messages wait in a retry topic that only another kind of consumer reads"
+                    );
+                }
             }
         }
     }
-    pairs
-}
 
-/// Counts the unread messages in `topic`. Failed queries count as zero, so the consumer does not need
-/// permission for them.
-async fn unread_in_topic(store: &OffsetStore, topic: &Arc<str>) -> u64 {
-    let Some(route) = store.client.routes.uncached(topic).await else { return 0 };
-    let mut unread = 0_u64;
-    for queue in readable_queues(topic, &route) {
-        let broker = route.broker_datas.iter().find(|broker| broker.broker_name == queue.broker());
-        if let Some(master) = broker.and_then(|broker| broker.master()?.parse().ok()) {
-            unread = unread.saturating_add(unread_in_queue(store, &queue, &master).await.unwrap_or(0));
+    /// Failed queries find nothing, so the consumer does not need permission for them.
+    async fn unread_in_topic<'s>(&self, source: &'s Source) -> Vec<Unread<'s>> {
+        let mut found = Vec::new();
+        let Some(route) = self.store.client.routes.uncached(&source.name).await else { return found };
+        for queue in readable_queues(&source.name, &route) {
+            let broker = route.broker_datas.iter().find(|broker| broker.broker_name == queue.broker());
+            if let Some(master) = broker.and_then(|broker| broker.master()?.parse().ok()) {
+                found.extend(self.unread_in_queue(source, queue, master).await);
+            }
+        }
+        found
+    }
+
+    async fn unread_in_queue<'s>(
+        &self,
+        source: &'s Source,
+        queue: MessageQueue,
+        master: Peer,
+    ) -> Option<Unread<'s>> {
+        let transport = &self.store.client.transport;
+        if source.pop.is_some()
+            && operation::server_version(transport, &master, optional_call()).await.ok()?.lacks(Feature::POP)
+        {
+            return None;
+        }
+        let at = self.offsets(&queue, &master);
+        let end = match at.offset::<MaxOffset<'_>>(&at.header()).await {
+            Err(OperationError::Answer { code: code::NO_PERMISSION, .. }) => None,
+            end => Some(end.ok()?.filter(|end| *end > 0)?),
+        };
+        let otherwise = if source.pop.is_some() { Uncommitted::NotFound } else { Uncommitted::Zero };
+        let committed = at.committed(&self.group, otherwise).await.ok()?;
+        let stored = match end {
+            Some(end) if committed >= Some(end) => return None,
+            Some(end) => at.offset::<MinOffset<'_>>(&at.header()).await.ok()??..end,
+            None => self.admin().retry_offsets(&queue, committed?, &master).await.ok()?,
+        };
+        let offsets = stored.start.max(committed.unwrap_or(0))..stored.end;
+        let retries =
+            StrandedRetries { queue, offsets, pop_topic: source.pop.map(|_| source.topic.to_string()) };
+        (retries.count() > 0).then_some(Unread { source, master, retries, is_used: committed.is_some() })
+    }
+
+    /// Moves the messages that were `seen` a while ago, if that is up to this consumer.
+    async fn recover(&self, seen: &Unread<'_>) -> Verdict {
+        let client = &self.store.client;
+        let _turn = client.for_consumers.recovery.lock().await;
+        // Brokers do not list POP consumers beside members, so only the offset shows that one is running.
+        let unread = self.unread_in_queue(seen.source, seen.retries.queue.clone(), seen.master.clone()).await;
+        let Some(unread) = unread.filter(|it| it.retries.offsets.start == seen.retries.offsets.start) else {
+            return Verdict::Left;
+        };
+        let is_shared = match self.check_owner(&unread).await {
+            Ok(is_shared) => is_shared,
+            Err(verdict) => return verdict,
+        };
+        if let Err(verdict) = self.check_turn(&unread).await {
+            return verdict;
+        }
+        let Unread { source, master, retries, .. } = &unread;
+        // A retry of another topic would be out of reach of the members that it may be waiting for.
+        let popped = client.registration.subscriptions.popped_topics(&self.store.group);
+        let popped_topics = source.pop.is_none().then_some(&popped);
+        let recovery = Recovery { group: &self.group, retries, is_shared, popped_topics };
+        match self.admin().recover_queue(recovery, master).await {
+            Ok(Recovered::All) => {
+                tracing::info!(
+                    group = %self.store.group, queue = %retries.queue, offsets = ?retries.offsets,
+                    "the group's retries were moved from the retry topic of another kind of consumer"
+                );
+                Verdict::Moved
+            }
+            Ok(Recovered::UpTo(topic)) => Verdict::Stranded(format!(
+                "the next retry is of {}, for which this client has no unordered POP consumer",
+                Excerpt::name(&topic)
+            )),
+            Err(error) => Verdict::Stranded(error.to_string()),
         }
     }
-    unread
+
+    /// Checks that the queue has retries of this group, and that they can be told from those of other groups.
+    /// Returns whether the members of another group use it too.
+    ///
+    /// `%RETRY%a_b_c` serves the POP group `a` on `b_c`, the POP group `a_b` on `c`, and the members of
+    /// `a_b_c`.
+    async fn check_owner(&self, unread: &Unread<'_>) -> Result<bool, Verdict> {
+        if unread.source.pop != Some(RetryFlag::RetryV1) {
+            return Ok(false);
+        }
+        let name = unread.source.name.trim_start_matches(RETRY_PREFIX);
+        let at = self.offsets(&unread.retries.queue, &unread.master);
+        let mut groups = Vec::from_iter(name.match_indices('_').map(|(end, _)| &name[..end]));
+        groups.retain(|group| !group.is_empty() && *group != self.group);
+        let mut users = Vec::new();
+        for group in groups.into_iter().chain(iter::once(name)) {
+            match at.committed(group, Uncommitted::NotFound).await {
+                Ok(Some(_)) => users.push(group),
+                // An account rarely may ask about other groups.
+                Ok(None) | Err(OperationError::Answer { code: code::NO_PERMISSION, .. }) => {}
+                Err(error) => return Err(Verdict::Delayed(error.to_string())),
+            }
+        }
+        match (unread.is_used, users.first()) {
+            (false, Some(_)) => Err(Verdict::Left),
+            (false, None) => Err(Verdict::Stranded("the group has never read this retry topic".into())),
+            (true, Some(other)) if *other != name => {
+                Err(Verdict::Stranded(format!("the POP group {other} uses the same retry topic")))
+            }
+            (true, members) => Ok(members.is_some()),
+        }
+    }
+
+    /// Checks that no consumer of the other kind is listed, and that this one has the lowest id of its kind.
+    async fn check_turn(&self, unread: &Unread<'_>) -> Result<(), Verdict> {
+        let client = &self.store.client;
+        let id = match self.own {
+            OwnRetries::Group { member_id } => member_id,
+            OwnRetries::Pop => client.registration.client_id(),
+            OwnRetries::None => return Err(Verdict::Stranded("this consumer reads no retry topic".into())),
+        };
+        // A consumer registers only at the brokers of its topics, which need not include this one.
+        let mut brokers =
+            Vec::from_iter(client.routes.brokers(&unread.source.topic).into_iter().map(|it| it.peer));
+        brokers.retain(|peer| *peer != unread.master);
+        let request = ConsumerGroup { group: self.group.as_str().into() };
+        for broker in iter::once(&unread.master).chain(&brokers) {
+            let ids =
+                operation::call(&client.transport, broker, &request, Bytes::new(), optional_call()).await;
+            let ids = ids.map_err(|error| Verdict::Delayed(error.to_string()))?;
+            if ids.iter().any(|other| takes_a_share(other) != takes_a_share(id)) {
+                return Err(Verdict::Left);
+            }
+            if ids.iter().any(|other| other == id) {
+                // The members of other clients move nothing.
+                let precedes = |other: &String| hands_over(other) == hands_over(id) && **other < *id;
+                return if ids.iter().any(precedes) { Err(Verdict::Left) } else { Ok(()) };
+            }
+        }
+        Err(Verdict::Delayed("no broker lists this consumer as a member of its group".into()))
+    }
+
+    fn offsets<'q>(&'q self, queue: &'q MessageQueue, master: &'q Peer) -> QueueOffsets<'q> {
+        let client = &self.store.client;
+        QueueOffsets::of(&client.transport, &client.log, master, queue, queue.topic(), optional_call())
+    }
+
+    fn admin(&self) -> Admin {
+        Admin::new(Arc::clone(&self.store.client)).timeout(MOVE_TIMEOUT)
+    }
 }
 
-async fn unread_in_queue(store: &OffsetStore, queue: &MessageQueue, master: &Peer) -> Option<u64> {
-    let client = &store.client;
-    let at = QueueOffsets::of(&client.transport, &client.log, master, queue, queue.topic(), optional_call());
-    let end = at.offset::<MaxOffset<'_>>(&at.header()).await.ok()?.filter(|end| *end > 0)?;
-    let first = at.offset::<MinOffset<'_>>(&at.header()).await.ok()?;
-    let group = client.routes.namespace().qualify(&store.group);
-    let committed = at.committed(&group, Uncommitted::Zero).await.ok()?;
-    end.saturating_sub(committed.max(first)?).try_into().ok()
-}
-
-/// When to check, relative to the consumer's start. A message reaches its retry topic only after its
-/// invisible time or retry delay, which is up to two hours by default.
-const CHECKS: [Duration; 4] = [
-    Duration::from_secs(10),
-    Duration::from_secs(2 * 60),
-    Duration::from_secs(15 * 60),
-    Duration::from_secs(130 * 60),
-];
+/// The time until the first check. The checks never end, because a message reaches its retry topic only after
+/// its invisible time or retry delay, and the other kind of consumer can come back at any time.
+const FIRST_PAUSE: Duration = Duration::from_secs(10);
+const PAUSE_FACTOR: u32 = 4;
+const MAX_PAUSE: Duration = Duration::from_secs(30 * 60);
+/// From this pause on, an obstacle that should have been temporary gets a warning.
+const OVERDUE_PAUSE: Duration = Duration::from_secs(10 * 60);
+/// How long the group's offset must stay before unread messages until they count as stranded.
+const STANDSTILL: Duration = Duration::from_secs(10);
+/// The time limit for the move of each message.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(30);

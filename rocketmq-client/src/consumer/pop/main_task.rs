@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        offsets::stranded::{OwnRetries, warn_of_stranded},
+        offsets::stranded::{self, OwnRetries},
         route_watcher::RouteWatcher,
     },
     core::registration::subscriptions::Subscription,
@@ -43,7 +43,7 @@ pub(super) async fn receive_from_all(
             .run_until_cancelled(join4(
                 add_sources(&poller, &starts, order, &mut sources),
                 beside,
-                warn_of_stranded(&starts.group.store, slice::from_ref(&poller.settler.topic), own_retries),
+                stranded::watch(&starts.group.store, slice::from_ref(&poller.settler.topic), own_retries),
                 poller.release_surplus(),
             ))
             .await;

@@ -42,9 +42,15 @@ use crate::{
         status::monitor::{SourceMonitor, TopicMonitor},
     },
     error::operation::OperationError,
-    message::received::{CorruptMessage, PackedMessage},
+    message::{
+        received::{CorruptMessage, PackedMessage},
+        retry::is_foreign_to_pop,
+    },
     protocol::{
-        consume::pop::{PopRequest, PopResponse, PoppedMessage, StartPosition, has_rest},
+        consume::{
+            pop::{PopRequest, PopResponse, PoppedMessage, StartPosition, has_rest},
+            receipt_handle::RetryFlag,
+        },
         operation::{self, Operation},
     },
     runtime::{
@@ -203,7 +209,8 @@ impl Poller {
         }
     }
 
-    /// The messages of a response, with their leases. Messages that the filter rejects are acked.
+    /// The messages of a response, with their leases. Messages that the filter rejects are acked, and so are
+    /// the retries of another group.
     fn read(
         &self,
         response: &PopResponse,
@@ -223,6 +230,7 @@ impl Poller {
             }),
         );
         let mut leased = Vec::with_capacity(messages.len());
+        let mut foreign = Vec::new();
         let of_response = ResponseLease::new(source, peer, messages.len(), self.settings.invisible_time);
         for (mut message, handle) in messages.into_iter().zip(handles) {
             let handle = match handle {
@@ -243,13 +251,21 @@ impl Poller {
             if let Some(earlier) = response.order_count(&handle) {
                 message.header.set_attempt(earlier.cast_unsigned().saturating_add(1));
             }
+            let Settler { acks, routes, .. } = &*self.settler;
+            let is_foreign = handle.retry == RetryFlag::RetryV1
+                && is_foreign_to_pop(&message.header, &acks.group, &acks.topic, routes.namespace());
             let lease = of_response.add(handle, message.header.queue_offset(), valid_until);
+            if is_foreign {
+                foreign.push(lease);
+                continue;
+            }
             let lease = self.settler.keep_if_in_batch(lease, &message, &self.running);
             leased.push(Leased::new(message, lease));
         }
         for rejected in leased.extract_if(.., |leased| !self.settings.common.accepts(&leased.message)) {
             self.settle(&rejected.lease, Outcome::Ack);
         }
+        foreign.iter().for_each(|lease| self.settle(lease, Outcome::Ack));
         leased
     }
 
@@ -289,7 +305,7 @@ impl Poller {
                 self.report_unreadable(&error);
                 let reason = ErrorChain::new(&error).to_string();
                 let header = error.header()?;
-                let action = FailureAction::RetryAfter(UNREADABLE_DELAY);
+                let action = FailureAction::RetryAfter(unreadable::RETRY_DELAY);
                 Outcome::failed(header, settler.state.attempts.destination(header, action), &reason)
             }
         };
@@ -299,13 +315,7 @@ impl Poller {
 
     fn report_unreadable(&self, error: &CorruptMessage) {
         let Settler { log, deliveries, .. } = &*self.settler;
-        unreadable::report(
-            error,
-            "a message cannot be read",
-            log,
-            &deliveries.counters,
-            &self.settings.common,
-        );
+        unreadable::report(error, log, &deliveries.counters, &self.settings.common);
     }
 
     /// Returns undelivered messages to their brokers, so that other consumers get them immediately.
@@ -373,7 +383,3 @@ impl Poller {
 fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError {
     OperationError::Unreadable { content: "response", reason: Arc::new(error) }
 }
-
-/// The redelivery delay for an unreadable message. It is short: another consumer may be able to read the
-/// message, but waiting does not help.
-const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

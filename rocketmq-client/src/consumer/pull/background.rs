@@ -26,6 +26,7 @@ use crate::{
         },
         long_poll::MAX_BATCH,
         members::survey,
+        offsets::stranded::OwnRetries,
         route_watcher::RouteWatcher,
     },
     core::registration::subscriptions::Subscription,
@@ -65,7 +66,7 @@ pub(super) async fn run(shared: Arc<PullShared>) {
             follow_resets(&shared),
             warn_of_dropped(fetcher),
             boxed(survey::of_subscription(&fetcher.client, &shared.subscription, &fetcher.topics[0].gate)),
-            boxed(load::run(fetcher, || false))
+            boxed(load::run(fetcher, OwnRetries::None, || false))
         )
     };
     fetcher.closing.run_until_cancelled(pull).await;

@@ -212,9 +212,12 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets a callback for messages that cannot be decoded. It is called before the offset advances past the
-    /// message. Default: none. With or without a callback, the message is logged and counted in
+    /// Sets a callback for each attempt at a message that cannot be decoded. Default: none. With or without a
+    /// callback, the attempt is logged and counted in
     /// [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
+    ///
+    /// Such a message is never delivered. It fails once a second, and holds back the committed offset until
+    /// [`max_attempts`](Self::max_attempts) makes it a dead letter.
     ///
     /// The callback runs inside [`receive`](crate::PullConsumer::receive) and should not block. Panics are
     /// caught.
@@ -272,7 +275,6 @@ impl fmt::Debug for PullConsumerBuilder {
 const RULES: Rules = Rules {
     is_exclusive: false,
     has_retry_topic: false,
-    has_dead_letters: true,
     drop_is_failure: false,
     fills_gaps: false,
     has_strict_quotas: false,

@@ -166,6 +166,14 @@ impl Subscriptions {
         self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
     }
 
+    /// The topics that open, unordered POP consumers of `group` receive.
+    pub(crate) fn popped_topics(&self, group: &str) -> BTreeSet<Arc<str>> {
+        let pops = |it: &&Arc<Subscription>| {
+            *it.group == *group && it.sharing == Sharing::PerMessage && !it.is_closed.load(Relaxed)
+        };
+        self.0.borrow().iter().filter(pops).map(|subscription| subscription.topic.clone()).collect()
+    }
+
     /// Passes new offsets on to the consumers of their group and topic.
     pub(crate) fn reset(&self, reset: &ResetOffsets, namespace: &Namespace) {
         let list = self.0.borrow().clone();

@@ -68,9 +68,20 @@ impl CorruptMessage {
         Self { broker, position, header: Some(header), cause }
     }
 
-    /// The message without its body, if that much can be read.
-    pub(crate) const fn header(&self) -> Option<&ReceivedMessage> {
+    /// The message with an empty body, if that much can be read.
+    /// [`Admin::resend_dead_letters`](crate::Admin::resend_dead_letters) accepts it in place of the message.
+    #[must_use]
+    pub const fn header(&self) -> Option<&ReceivedMessage> {
         self.header.as_ref()
+    }
+
+    pub(crate) const fn header_mut(&mut self) -> Option<&mut ReceivedMessage> {
+        self.header.as_mut()
+    }
+
+    /// The bytes of the body that is kept for a copy.
+    pub(crate) fn stored_len(&self) -> usize {
+        self.header().and_then(ReceivedMessage::unreadable_body).map_or(0, |body| body.bytes.len())
     }
 
     /// The same error for a message that is in no queue.

@@ -133,7 +133,10 @@ impl Brokers {
         let has_ended = |it: &mut Lease| it.handle.queue.broker() == broker && it.until <= Instant::now();
         for lease in Vec::from_iter(self.leases.extract_if(.., has_ended)) {
             self.log[lease.record].committed_at = Some(Instant::now());
-            let record = self.log[lease.record].clone();
+            let mut record = self.log[lease.record].clone();
+            if !record.properties.contains("1ST_POP_TIME") {
+                record.properties += &format!("1ST_POP_TIME\u{1}{}\u{2}", lease.handle.pop_time);
+            }
             if !record.is_lost {
                 let retries = record.retries + i32::from(lease.is_counted);
                 self.store(Record { queue: lease.retry_queue, retries, ..record }).is_returned =

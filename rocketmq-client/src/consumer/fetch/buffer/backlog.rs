@@ -42,8 +42,7 @@ pub(crate) struct BufferEntry {
 #[derive(Debug)]
 pub(crate) enum EntryContent {
     Message(BufferedMessage),
-    /// A record that cannot be decoded. It is buffered so that no commit passes it before it is reported. The
-    /// entry uses the lowest offset that the record can have.
+    /// A record that cannot be decoded. The entry uses the lowest offset that the record can have.
     Unreadable(Box<CorruptMessage>),
     /// The error that stopped the queue's pulls.
     Failure(Box<ReceiveError>),
@@ -77,7 +76,8 @@ impl BufferEntry {
     pub(super) fn len(&self) -> usize {
         match &self.content {
             EntryContent::Message(message) => message.stored_len(),
-            EntryContent::Unreadable(_) | EntryContent::Failure(_) => 0,
+            EntryContent::Unreadable(error) => error.stored_len(),
+            EntryContent::Failure(_) => 0,
         }
     }
 }

@@ -56,7 +56,7 @@ impl OffsetTracker {
         self.unfinished.insert(offset);
     }
 
-    /// Forgets an entry that is not delivered, because it is unreadable or will be pulled again.
+    /// Forgets an entry that is not delivered, because it is an error or will be pulled again.
     pub(super) fn remove(&mut self, offset: i64) {
         self.unfinished.remove(offset);
     }

@@ -135,7 +135,8 @@ pub(crate) struct Ticket {
     pub(crate) key: Option<u64>,
     epoch: Epoch,
     offset: i64,
-    is_message: bool,
+    /// False for the error of a queue, and for an unreadable record before the pull offset.
+    pub(crate) is_message: bool,
 }
 
 impl QueueState {
@@ -261,7 +262,7 @@ impl QueueState {
             if entry.offset < next {
                 // An unreadable record is still reported. Its offset may belong to an unfinished message,
                 // which the report must not mark as finished.
-                entry.offset = NO_OFFSET;
+                (entry.offset, entry.key) = (NO_OFFSET, None);
                 self.backlog.put_back(entry, None);
                 continue;
             }
@@ -425,7 +426,7 @@ impl QueueState {
             Some(batch) => self.backlog.pop_for(batch),
             None => self.backlog.pop(),
         }?;
-        let is_message = matches!(content, EntryContent::Message(_));
+        let is_message = !matches!(content, EntryContent::Failure(_)) && offset != NO_OFFSET;
         self.lifecycle.begin();
         self.activity.begun = now;
         if is_message {
@@ -467,11 +468,16 @@ impl QueueState {
 
     /// Returns a message for redelivery at `due`, ahead of all other messages with its key.
     pub(crate) fn repeat(&mut self, ticket: Ticket, message: BufferedMessage, due: Option<Instant>) {
-        if self.counts(ticket) {
+        self.repeat_entry(ticket, EntryContent::Message(message), due);
+    }
+
+    /// Like [`repeat`](Self::repeat), for any entry.
+    pub(crate) fn repeat_entry(&mut self, ticket: Ticket, content: EntryContent, due: Option<Instant>) {
+        if self.counts(ticket) && ticket.is_message {
             self.tracker.repeat();
         }
         if self.counts(ticket) && self.phase() < Phase::Released {
-            self.backlog.put_back(BufferEntry::new(message, ticket.key), due);
+            self.backlog.put_back(BufferEntry { offset: ticket.offset, key: ticket.key, content }, due);
             if due.is_some() {
                 // The puller's task runs the timer, and calls `end_delays`.
                 self.signal(Signal::Delay);

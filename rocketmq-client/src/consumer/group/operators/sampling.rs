@@ -7,12 +7,14 @@ use tokio::time::sleep;
 use crate::consumer::{
     fetch::{self, load::listed_lag},
     group::member::Member,
+    offsets::stranded::OwnRetries,
 };
 
 /// Samples until the main task aborts it.
 pub(in crate::consumer::group) async fn run(member: Arc<Member>) {
     let awaits_queue = || !member.awaited_queues().is_empty();
-    tokio::join!(sample_topics(&member), fetch::load::run(&member.fetcher, awaits_queue));
+    let own = OwnRetries::Group { member_id: &member.id };
+    tokio::join!(sample_topics(&member), fetch::load::run(&member.fetcher, own, awaits_queue));
 }
 
 async fn sample_topics(member: &Member) {

@@ -88,7 +88,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) ignore_other_members: bool,
 
     /// Maximum size of a compressed body after decompression. A larger message is reported on standard error
-    /// as unreadable. In pull and group mode it is then skipped, and the exit code is 1
+    /// as unreadable, and counts as failed. In pull and group mode the exit code is then 1
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20, value_parser = values::bytes)]
     pub(crate) max_body_bytes: usize,
 

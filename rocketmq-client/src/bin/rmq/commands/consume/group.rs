@@ -23,7 +23,7 @@ impl GroupSource {
         let mut builder = client
             .group_consumer(&*args.group)
             .max_body_bytes(args.max_body_bytes)
-            .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
+            .on_unreadable(warn_of_unreadable())
             .poll_time(POLL_TIME);
         for topic in &args.topics {
             builder = builder.subscribe(topic.as_str(), filter(args));

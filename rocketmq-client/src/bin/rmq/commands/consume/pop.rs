@@ -39,7 +39,7 @@ impl PopSource {
             .filter(filter(args))
             .start(start)
             .max_body_bytes(args.max_body_bytes)
-            .on_unreadable(|error| warn_of_unreadable(error, "this attempt has failed"))
+            .on_unreadable(warn_of_unreadable())
             .poll_time(POLL_TIME);
         let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };

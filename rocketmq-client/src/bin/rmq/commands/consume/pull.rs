@@ -32,7 +32,7 @@ impl PullSource {
             .pull_consumer(&*args.group, &*args.topics[0])
             .filter(filter(args))
             .max_body_bytes(args.max_body_bytes)
-            .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
+            .on_unreadable(warn_of_unreadable())
             .poll_time(POLL_TIME);
         let builder = if let Some(from) = args.from { builder.start(position(from)) } else { builder };
         let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };

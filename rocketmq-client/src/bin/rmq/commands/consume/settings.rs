@@ -1,8 +1,8 @@
 //! The settings that the consumers of all modes share.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
-use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition};
+use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition, cli_bridge::Mutex};
 use rocketmq_transport::ErrorChain;
 
 use super::args::{ConsumeArgs, ModeArg};
@@ -29,9 +29,18 @@ pub(super) const fn position(from: OffsetPoint) -> QueuePosition {
     }
 }
 
-pub(super) fn warn_of_unreadable(error: &CorruptMessage, consequence: &str) {
-    let remedy = if error.kind() == CorruptMessageKind::TooLarge { " (see --max-body-bytes)" } else { "" };
-    stderr::print(&format!("warning: {}{remedy}; {consequence}", ErrorChain::new(error)));
+/// Returns a callback that prints one line for each unreadable message, however often it is attempted.
+pub(super) fn warn_of_unreadable() -> impl Fn(&CorruptMessage) + Send + Sync {
+    let seen = Mutex::new(HashSet::new());
+    move |error| {
+        let text = ErrorChain::new(error).to_string();
+        // A retry keeps the id, but not the position.
+        if seen.lock().insert(error.message_id().unwrap_or(&text).to_owned()) {
+            let remedy =
+                if error.kind() == CorruptMessageKind::TooLarge { " (see --max-body-bytes)" } else { "" };
+            stderr::print(&format!("warning: {text}{remedy}; this attempt has failed"));
+        }
+    }
 }
 
 /// The long-poll time. It is short because exiting waits for the last poll.

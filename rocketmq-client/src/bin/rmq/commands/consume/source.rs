@@ -53,7 +53,7 @@ impl fmt::Display for OffsetCounts {
         write!(f, "acked: {}, queues with a committed offset: {}", self.acked, self.committed)?;
         let counts = [
             ("queues whose offset was not committed", self.uncommitted as u64),
-            ("skipped as unreadable", self.unreadable),
+            ("attempts at unreadable messages", self.unreadable),
             ("deleted before they were read", self.skipped),
             ("queues truncated by their broker", self.truncated),
         ];

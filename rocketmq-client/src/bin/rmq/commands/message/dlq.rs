@@ -6,14 +6,15 @@ use std::{
 };
 
 use rocketmq_client::{
-    Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode, cli_bridge::Mutex,
+    Admin, AdminError, BrokerOutcome, CorruptMessage, DeadLetterFilter, ReceivedMessage, ResendMode,
+    cli_bridge::Mutex,
 };
-use rocketmq_transport::{Certainty, Excerpt};
+use rocketmq_transport::{Certainty, ErrorChain, Excerpt};
 use serde::Serialize;
 
 use super::{
     args::{DeadLetterArgs, DlqCommand, MessageFormatArgs, ResendArgs, ResendModeArg},
-    format::{body, escaped, failures, line, time},
+    format::{body, escaped, line, time},
     period::Period,
 };
 use crate::{
@@ -31,7 +32,8 @@ use crate::{
 pub(crate) async fn run(command: DlqCommand, log: StderrLog) -> Result<ExitCode, CommandError> {
     let (DlqCommand::List(args) | DlqCommand::Resend(ResendArgs { letters: args, .. })) = &command;
     let admin = admin(&args.client)?;
-    let Selection { letters, truncations, failures } = select(&admin, args).await?;
+    let Selection { letters, truncations, failures } =
+        select(&admin, args, matches!(command, DlqCommand::Resend(_))).await?;
     match &command {
         _ if letters.is_empty() && failures.is_empty() => {
             stderr::print("no dead letters were found at the running brokers")
@@ -62,7 +64,8 @@ struct Selection {
     failures: Vec<String>,
 }
 
-async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, CommandError> {
+/// An unreadable letter cannot be printed, but its stored body can be resent.
+async fn select(admin: &Admin, args: &DeadLetterArgs, is_resent: bool) -> Result<Selection, CommandError> {
     let mut filter = DeadLetterFilter::default();
     Period { from: filter.from, until: filter.until } = Period::new(args.period)?;
     filter.ids = args.ids.iter().cloned().collect();
@@ -86,21 +89,37 @@ async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, Comma
     }
     let mut letters =
         Vec::from_iter(successes(&outcomes).flat_map(|(_, found)| found.messages.iter().cloned()));
+    let mut failures =
+        Vec::from_iter(outcomes.iter().filter_map(|it| Some(it.result.as_ref().err()?.to_string())));
+    for error in successes(&outcomes).flat_map(|(_, found)| &found.unreadable) {
+        filter.ids.remove(error.message_id().unwrap_or_default());
+        match error.header().filter(|_| is_resent) {
+            Some(letter) => {
+                stderr::print(&format!("warning: {}; its body is resent as it is stored", unreadable(error)));
+                letters.push(letter.clone());
+            }
+            None => failures.push(unreadable(error)),
+        }
+    }
     letters.sort_by_key(ReceivedMessage::stored_at);
     for letter in &letters {
         filter.ids.remove(letter.message_id());
     }
-    let mut failures = failures(&outcomes);
     failures.extend(filter.ids.iter().map(|id| format!("{} was not found", Excerpt::name(id))));
     let truncations = successes(&outcomes).filter(|(_, found)| found.is_truncated).map(|(broker, found)| {
         let broker = Excerpt::name(broker);
-        let count = found.messages.len();
+        let count = found.messages.len() + found.unreadable.len();
         format!(
             "{broker} has more than {count} dead letters: raise --limit (bodies are capped at 64 MiB in \
              total), or select with --from and --until"
         )
     });
     Ok(Selection { letters, truncations: truncations.collect(), failures })
+}
+
+fn unreadable(error: &CorruptMessage) -> String {
+    let id = error.message_id().map(|id| format!("{}: ", Excerpt::name(id)));
+    format!("{}{}", id.unwrap_or_default(), ErrorChain::new(error))
 }
 
 fn listing(letters: &[ReceivedMessage], format: MessageFormatArgs) -> Vec<u8> {

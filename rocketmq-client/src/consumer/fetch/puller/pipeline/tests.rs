@@ -112,7 +112,6 @@ fn queue_at(broker: &Broker) -> Queue {
     let rules = Rules {
         is_exclusive: false,
         has_retry_topic: false,
-        has_dead_letters: false,
         drop_is_failure: false,
         fills_gaps: false,
         has_strict_quotas: false,
