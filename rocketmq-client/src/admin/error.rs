@@ -11,7 +11,7 @@ use crate::{
     },
     error::operation::{OperationError, PeerFailure},
     message::{MessageError, queue::MessageQueue},
-    protocol::code,
+    protocol::{code, status::is_access_refusal},
 };
 
 /// An error from an [`Admin`](crate::Admin) call.
@@ -99,6 +99,12 @@ impl AdminError {
             Self::Broker(failure) if matches!(failure.error(), Answer { .. } | Unreadable { .. }) => Ok(None),
             _ => Err(self),
         }
+    }
+
+    /// Whether a broker has refused the user as such, and not for lack of a permission.
+    pub(super) fn refuses_credentials(&self) -> bool {
+        matches!(self, Self::Broker(failure) if matches!(failure.error(), OperationError::Answer { remark, .. }
+            if is_access_refusal(remark) && !remark.contains(" permission ")))
     }
 
     /// Whether a broker has responded with `status`.

@@ -75,14 +75,15 @@ impl Admin {
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, list).await)
     }
 
-    /// Creates `group` at the masters of `brokers`. If the group already exists, `options` overwrites its
-    /// settings. Its offsets are kept. So are settings outside `options`, such as a retry policy, provided
-    /// that the user has permission to read them. [`update_group`](Self::update_group) changes individual
-    /// settings.
+    /// Creates `group` at the masters of `brokers`. A broker that already has the group keeps its settings,
+    /// whatever `options` says. That includes a group that the broker has created for a consumer.
+    /// [`update_group`](Self::update_group) changes an existing group.
+    ///
+    /// The call lists each broker's groups, and creates nothing at a broker that refuses the list.
     ///
     /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first,
     /// because brokers would store retries in queues that nobody reads. That needs the permission to create
-    /// topics. A broker that refuses it keeps the old settings.
+    /// topics. A broker that refuses it stays unchanged.
     ///
     /// # Errors
     ///
@@ -104,8 +105,10 @@ impl Admin {
             tokio::try_join!(self.targets(brokers, deadline), self.retry_topic(group, deadline))?;
         let write = &GroupWrite { name, change: options.into(), retry_topic };
         let create = |broker: BrokerCaller| async move {
-            let before = write.read(&broker).await.or_else(AdminError::unless_answered)?;
-            write.apply(&broker, before).await.map(drop)
+            if write.read(&broker).await?.is_none() {
+                write.apply(&broker, None).await?;
+            }
+            Ok(())
         };
         Ok(self.fan_out(targets, deadline, create).await)
     }

@@ -15,7 +15,7 @@ use crate::{
     cluster::name_servers::list::NameServerPeers,
     core::ClientCore,
     error::operation::{OperationError, PeerFailure},
-    message::{queue::MessageQueue, validate},
+    message::{namespace::is_shared, queue::MessageQueue, validate},
     protocol::{
         admin::{
             cluster_info::{ClusterInfo, ListBrokers},
@@ -98,11 +98,33 @@ impl Admin {
     ///
     /// Cancel safe.
     pub async fn topic_listing(&self) -> Result<Listing<String>, AdminError> {
+        self.list_topics(true).await
+    }
+
+    /// Like [`topic_listing`](Self::topic_listing), but omits the brokers' system topics, such as `TBW102` and
+    /// those that are named after a broker or a cluster. The retry topics and dead-letter queues of groups are
+    /// listed.
+    ///
+    /// # Errors
+    ///
+    /// As for [`topics`](Self::topics).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn application_topics(&self) -> Result<Listing<String>, AdminError> {
+        self.list_topics(false).await
+    }
+
+    async fn list_topics(&self, with_system: bool) -> Result<Listing<String>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
         let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
         let requests = self.send_to_all(&servers, ListTopics, deadline);
-        let Listing { entries: lists, failures, response_time } =
-            Listing::collect(requests, "topic list", deadline, |list| !list.topic_list.is_empty()).await;
+        let topics = Listing::collect(requests, "topic list", deadline, |list| !list.topic_list.is_empty());
+        // Without a list of brokers, the topics that are named after them stay listed.
+        let brokers =
+            async { if with_system { Vec::new() } else { self.brokers(&servers, deadline).await.entries } };
+        let (Listing { entries: lists, failures, response_time }, brokers) = tokio::join!(topics, brokers);
         let all: Vec<_> = lists.into_iter().flat_map(|list| list.topic_list).collect();
         if all.is_empty() {
             if !failures.is_empty() {
@@ -113,7 +135,8 @@ impl Admin {
             }
         }
         let own = |topic: &String| self.client.routes.namespace().strip(topic).map(Cow::into_owned);
-        let mut entries: Vec<_> = all.iter().filter_map(own).collect();
+        let is_listed = |topic: &&String| with_system || !is_system_topic(topic, &brokers);
+        let mut entries: Vec<_> = all.iter().filter(is_listed).filter_map(own).collect();
         entries.sort();
         entries.dedup();
         Ok(Listing { entries, failures, response_time })
@@ -289,6 +312,14 @@ impl Admin {
         options.admission = Admission::Wait;
         async move { operation::call(&transport, &peer, &*operation, Bytes::new(), options).await }
     }
+}
+
+/// Whether one of the listed `brokers` has created `topic` for itself (`TopicConfigManager.init`).
+fn is_system_topic(topic: &str, brokers: &[ClusterInfo]) -> bool {
+    let mut brokers = brokers.iter().flat_map(|list| &list.broker_addr_table);
+    is_shared(topic)
+        || topic.starts_with("RMQ_SYS_ROCKSDB_")
+        || brokers.any(|(name, broker)| topic == name || topic == broker.cluster)
 }
 
 /// Whether name servers have responded, and none of them has a broker.

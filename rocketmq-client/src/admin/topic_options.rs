@@ -22,8 +22,8 @@ pub struct TopicOptions {
     pub queues: NonZeroU16,
     /// What clients may do. Default [`TopicPermission::ReadWrite`].
     pub permission: TopicPermission,
-    /// The kind of messages that the topic is for. Default `None`: a new topic is
-    /// [`Normal`](TopicMessageType::Normal), and an existing one keeps its type.
+    /// The kind of messages that the topic is for. Default `None`, which brokers treat as
+    /// [`Normal`](TopicMessageType::Normal).
     pub message_type: Option<TopicMessageType>,
 }
 
@@ -64,6 +64,10 @@ pub struct TopicSettings {
     pub permission: Option<TopicPermission>,
     /// The topic's message type. `None` if it is not set, or unknown to this client.
     pub message_type: Option<TopicMessageType>,
+    /// Whether the topic has the order flag, which `mqadmin updateTopic -o true` sets.
+    pub is_ordered: bool,
+    /// Whether the broker keeps the last message of each key, however old it is.
+    pub is_compacted: bool,
 }
 
 impl TopicSettings {
@@ -79,6 +83,8 @@ impl TopicSettings {
             write_queues: config.write_queue_nums.try_into().unwrap_or(0),
             permission: [ReadWrite, Read, Write].into_iter().find(|it| config.perm & it.bits() == it.bits()),
             message_type: types.into_iter().find(|it| attribute.as_deref() == Some(it.attribute())),
+            is_ordered: config.order,
+            is_compacted: config.is_compacted(),
         }
     }
 
@@ -91,8 +97,8 @@ impl TopicSettings {
     }
 }
 
-/// What clients may do with a topic. Clients enforce the permission, not brokers, so a client with a stale
-/// route can still send.
+/// What clients may do with a topic. Clients enforce the permission, not brokers, so a running
+/// producer can still send until it refreshes its route, which takes up to 30 s by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TopicPermission {

@@ -1,9 +1,9 @@
-//! Creating a topic, and changing its settings.
+//! Creating a topic, and reading and changing its settings.
 //!
 //! A request replaces all of a topic's settings, so each change reads them first and sends the unchanged ones
 //! back.
 
-use std::{num::NonZeroU16, sync::Arc};
+use std::{num::NonZeroU16, ops::Range, sync::Arc};
 
 use rocketmq_transport::{Excerpt, RequestDeadline};
 
@@ -21,6 +21,7 @@ use crate::{
             create_topic::CreateTopic,
             topic_config::{GetAllTopicConfigs, GetTopicConfig, TopicConfigBody},
         },
+        consume::pull::TOOLS_GROUP,
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
     },
 };
@@ -33,20 +34,18 @@ pub struct TopicUpdate {
     pub before: Option<TopicSettings>,
     /// The new settings.
     pub after: TopicSettings,
-    /// The number of stored messages that the change made unreadable. The broker keeps them, so restoring the
-    /// old settings brings them back. `None` if queues were closed for reading, and their messages could not
-    /// be counted.
+    /// The number of stored messages that a new permission has made unreadable. The broker keeps them, so
+    /// restoring the permission brings them back. `None` if they could not be counted.
     pub unreadable: Option<u64>,
 }
 
 impl Admin {
     /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`].
-    /// Returns the names of the brokers. Clients find the topic once the brokers have registered it with the
-    /// name servers, usually within a second.
+    /// Returns the names of the brokers that have the topic now. Clients find the topic once the brokers have
+    /// registered it with the name servers, usually within a second.
     ///
-    /// If the topic already exists, `options` overwrites its queue count and permission. A warning is logged
-    /// if that makes stored messages unreadable. [`update_topic`](Self::update_topic) changes individual
-    /// settings.
+    /// A broker that already has the topic keeps its settings, whatever `options` says, so a service may call
+    /// this at each start. [`update_topic`](Self::update_topic) changes an existing topic.
     ///
     /// # Errors
     ///
@@ -68,15 +67,16 @@ impl Admin {
         let deadline = RequestDeadline::after(self.timeout);
         let name = &*self.qualify(topic);
         let create = |broker: BrokerCaller| async move {
-            // A user may have permission to create a topic, but not to read its settings.
-            let before = broker.topic_config(name).await.or_else(AdminError::unless_answered)?;
-            broker.change_topic(name, before, change).await
+            if !broker.has_topic(name).await? {
+                broker.change_topic(name, None, change).await?;
+            }
+            Ok(())
         };
         let mut created = Vec::new();
         let mut failures = Vec::new();
         for outcome in self.fan_out(self.targets(brokers, deadline).await?, deadline, create).await {
             match outcome.result {
-                Ok(_) => created.push(outcome.broker),
+                Ok(()) => created.push(outcome.broker),
                 Err(AdminError::Broker(failure)) => failures.push(*failure),
                 Err(AdminError::NoMaster(_)) => {}
                 Err(error) => return Err(error),
@@ -85,12 +85,35 @@ impl Admin {
         if failures.is_empty() { Ok(created) } else { Err(AdminError::Incomplete { created, failures }) }
     }
 
+    /// Returns the settings of `topic` at each of its masters.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn topic_settings(&self, topic: &str) -> Result<Vec<BrokerOutcome<TopicSettings>>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let name = &*self.qualify(topic);
+        let read = |broker: BrokerCaller| async move {
+            let config = broker.topic_config(name).await?;
+            config.as_ref().map(TopicSettings::of).ok_or_else(|| broker.lacks_topic(topic))
+        };
+        Ok(self.fan_out(self.targets_of_topic(topic, deadline).await?, deadline, read).await)
+    }
+
     /// Applies the settings present in `change` to `topic`, and keeps the rest. Returns each broker's old and
     /// new settings.
     ///
     /// [`BrokerSelection::All`] selects the brokers on which the topic exists. A broker selected by name or
     /// cluster creates the topic if it is missing, with 4 queues for reading and writing unless `change` says
     /// otherwise.
+    ///
+    /// If a queue that a lower count would remove still stores messages, only the number of queues for sending
+    /// is lowered at that broker, and consumers keep reading all queues. Repeat the call once those messages
+    /// have expired.
     ///
     /// The update is not atomic: a concurrent change between its read and its write is lost. A name server
     /// can miss a change if the broker changes another topic at the same moment, so check
@@ -134,10 +157,7 @@ impl Admin {
         };
         let update = |broker: BrokerCaller| async move {
             match broker.topic_config(name).await? {
-                None if *brokers == BrokerSelection::All => Err(AdminError::TopicNotFound(format!(
-                    "{topic} at broker {}",
-                    Excerpt::name(&broker.name)
-                ))),
+                None if *brokers == BrokerSelection::All => Err(broker.lacks_topic(topic)),
                 before => broker.change_topic(name, before, change).await,
             }
         };
@@ -155,6 +175,24 @@ impl BrokerCaller {
             }
             config => config,
         }
+    }
+
+    fn lacks_topic(&self, topic: &str) -> AdminError {
+        AdminError::TopicNotFound(format!("{topic} at broker {}", Excerpt::name(&self.name)))
+    }
+
+    async fn has_topic(&self, topic: &str) -> Result<bool, AdminError> {
+        let error = match self.topic_config(topic).await {
+            Ok(config) => return Ok(config.is_some()),
+            Err(error) => error,
+        };
+        // A user may have permission to create a topic, but not to read its settings. Routes need none.
+        if error.refuses_credentials() {
+            return Err(error);
+        }
+        error.clone().unless_answered::<()>()?;
+        let route = self.admin.route_if_any(topic, self.deadline()).await.map_err(|_| error)?;
+        Ok(route.iter().any(|known| *known.name == *self.name))
     }
 
     /// Replaces all settings of a topic but its attributes, of which only `message_type` is changed.
@@ -185,16 +223,21 @@ impl BrokerCaller {
         let before = current.as_ref().map(TopicSettings::of);
         let mut config = current.unwrap_or_else(|| new_topic(topic, DEFAULT_TOPIC_QUEUES.cast_signed()));
         if let Some(queues) = queues.map(NonZeroU16::get) {
-            (config.read_queue_nums, config.write_queue_nums) = (queues.into(), queues.into());
+            let removed = queues.into()..before.map_or(0, |before| before.read_queues);
+            if self.count_stored(topic, removed, config.is_compacted()).await? == 0 {
+                config.read_queue_nums = queues.into();
+            }
+            config.write_queue_nums = queues.into();
         }
         if let Some(permission) = permission {
             config.perm = config.perm & !TopicPermission::ReadWrite.bits() | permission.bits();
         }
         let mut after = TopicSettings::of(&config);
         after.message_type = message_type.or(after.message_type);
-        // Count before the change, because the broker no longer lists removed queues afterwards.
-        let unreadable =
-            self.count_closed(topic, before.map_or(0, TopicSettings::readable_queues), after).await;
+        // Count before the change, because the count may have to read the queues. Removed ones are empty.
+        let closed =
+            after.readable_queues()..before.map_or(0, TopicSettings::readable_queues).min(after.read_queues);
+        let unreadable = self.count_stored(topic, closed, config.is_compacted()).await.ok();
         self.write_topic(&config, message_type).await?;
         if unreadable != Some(0) {
             tracing::warn!(
@@ -206,15 +249,23 @@ impl BrokerCaller {
         Ok(TopicUpdate { before, after, unreadable })
     }
 
-    /// The messages in the first `readable` queues that cannot be read with the settings `after`.
-    async fn count_closed(&self, topic: &str, readable: u32, after: TopicSettings) -> Option<u64> {
-        let closed = after.readable_queues()..readable;
-        if closed.is_empty() {
-            return Some(0);
-        }
-        let ranges = self.queue_ranges(topic, readable).await.ok()?;
-        let closed = ranges.iter().filter(|range| closed.contains(&range.queue.id()));
-        Some(closed.map(|range| range.offsets.end.abs_diff(range.offsets.start)).fold(0, u64::saturating_add))
+    /// The number of messages that the `queues` of a topic store. For a compacted topic it is an upper bound.
+    async fn count_stored(
+        &self,
+        topic: &str,
+        queues: Range<u32>,
+        is_compacted: bool,
+    ) -> Result<u64, AdminError> {
+        let count = |id: u32| async move {
+            let end = self.end(topic, id.cast_signed()).await?;
+            if is_compacted || end == 0 {
+                return Ok(end.unsigned_abs());
+            }
+            let first = self.queue(topic, id.cast_signed()).first_stored(TOOLS_GROUP).await;
+            let first = first.map_err(|error| self.failure(error))?.unwrap_or(0);
+            Ok(end.abs_diff(first.clamp(0, end)))
+        };
+        Ok(self.try_all(queues.map(count).collect()).await?.into_iter().fold(0, u64::saturating_add))
     }
 }
 

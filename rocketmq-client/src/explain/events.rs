@@ -733,7 +733,7 @@ pub const EVENTS: &[Event] = &[
         name: "queues_closed_for_reading",
         title: "queues were closed for reading",
         party: Application,
-        next: "Restore the queues until their messages are consumed.",
+        next: "Restore the permission to read until the messages are consumed.",
     },
     Event {
         name: "group_offsets_not_deleted",

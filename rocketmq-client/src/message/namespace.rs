@@ -61,7 +61,7 @@ fn split(name: &str) -> (&str, &str) {
 
 /// Whether a topic or a group belongs to the brokers, and is the same in all namespaces (`TopicValidator`,
 /// `MixAll`).
-fn is_shared(name: &str) -> bool {
+pub(crate) fn is_shared(name: &str) -> bool {
     SHARED_TOPICS.contains(&name)
         || SHARED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.ends_with(REPLY_TOPIC)

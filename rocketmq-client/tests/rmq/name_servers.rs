@@ -19,7 +19,7 @@ async fn the_environment_has_the_default_name_servers() {
     };
     let namesrv = broker.namesrv().to_string();
     let listed = run("topic list", &namesrv).await;
-    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "TBW102\nt\n"), "{listed:?}");
+    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "t\n"), "{listed:?}");
     assert_eq!(run(&format!("topic list --namesrv {namesrv}"), "nobody:1").await.code, Some(0));
     assert_eq!(run("topic list", &format!("http://{namesrv}")).await.code, Some(0));
     assert_eq!(run(&format!("topic list --namesrv http://{namesrv}/"), "").await.code, Some(0));
@@ -41,7 +41,7 @@ async fn a_url_returns_the_name_servers() {
         stream.write_all(response.as_bytes()).await.unwrap();
     };
     let (listed, ()) = tokio::join!(rmq(&line), serve);
-    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "TBW102\nt\n"), "{listed:?}");
+    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "t\n"), "{listed:?}");
 }
 
 #[tokio::test]

@@ -59,6 +59,7 @@ const JSON_CASES: &[Case] = &[
     ("no-lag", "offsets -t t -g new", Embedded("")),
     ("route", "route -t t", Embedded("")),
     ("topic-names", "topic list", Embedded("")),
+    ("topic-settings", "topic describe -t t", Embedded("")),
     ("cluster", "cluster", Canned(&[])),
     ("no-statistics", "cluster", Embedded("")),
     ("no-cluster", "cluster", Embedded("code=28,answer=16:no")),

@@ -42,7 +42,10 @@ async fn a_created_topic_is_at_the_selected_brokers_and_in_the_list() {
     assert_eq!(create("--topic clustered --cluster DefaultCluster").await.out.lines().count(), 3);
 
     let listed = rmq(&format!("topic list --namesrv {namesrv}")).await;
-    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "TBW102\nclustered\neverywhere\nsome\n"));
+    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "clustered\neverywhere\nsome\n"));
+    assert!(
+        rmq(&format!("topic list --all --namesrv {namesrv}")).await.out.starts_with("TBW102\nclustered\n")
+    );
     let offsets = rmq(&format!("offsets --namesrv {namesrv} --topic everywhere")).await;
     assert_eq!(offsets.out.lines().count(), 1 + 6, "{offsets:?}");
 }
@@ -140,16 +143,32 @@ async fn an_update_keeps_what_it_is_not_told_and_warns_of_closed_queues() {
     run("produce -t t --count 160").await;
     let updated = run("topic create -t t --update --permission read").await;
     let line = "t updated at broker-1: message_type -, permission read-write -> read, read_queues 16, write_queues 16\n";
-    assert_eq!((&*updated.out, &*updated.err), (line, ""));
+    assert_eq!(updated.out, line);
+    assert!(updated.err.contains("running producers can send for up to 30 s more"), "{updated:?}");
     assert_eq!(run("message read -t t --count 200 --output json").await.out.lines().count(), 160);
 
     let shrunk = run("topic create -t t --update --queues 4").await;
-    assert!(shrunk.out.contains("permission read, read_queues 16 -> 4"), "{shrunk:?}");
-    assert!(shrunk.err.starts_with("warning: 120 messages in closed queues at broker-1"), "{shrunk:?}");
+    assert!(shrunk.out.contains("permission read, read_queues 16, write_queues 16 -> 4"), "{shrunk:?}");
+    assert!(shrunk.err.starts_with("note: broker-1 keeps 16 queues for reading"), "{shrunk:?}");
+    let described = run("topic describe -t t").await.out;
+    assert!(
+        described.ends_with("broker-1  read        16           4             -     no       no\n"),
+        "{described}"
+    );
     let closed = run("topic create -t t --update --permission write").await;
-    assert!(closed.err.starts_with("warning: 40 messages"), "{closed:?}");
+    assert!(closed.err.starts_with("warning: 160 messages"), "{closed:?}");
     assert!(run("topic create -t t --update").await.out.starts_with("t unchanged at broker-1: "));
     assert!(run("topic create -t new --update").await.out.starts_with("new created at broker-0\n"));
+}
+
+#[tokio::test]
+async fn queues_are_not_removed_if_their_messages_cannot_be_counted() {
+    let broker = EmbeddedBroker::builder().topic("t", 8).start().await.unwrap();
+    let line = format!("topic create -t t --update --queues 4 --namesrv {}", broker.namesrv());
+    broker.set_faults(FaultSite::EveryBroker, ["code=30,answer=16:no".parse().unwrap()]).unwrap();
+    assert_eq!(rmq(&line).await.code, Some(1));
+    broker.set_faults(FaultSite::EveryBroker, []).unwrap();
+    assert!(rmq(&line).await.out.contains("read_queues 8 -> 4, write_queues 8 -> 4"));
 }
 
 #[tokio::test]

@@ -1,8 +1,11 @@
 //! Version 4 does not move the first offset of a queue whose messages have all expired.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    num::NonZeroU16,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use rocketmq_client::{Message, QueuePosition, TimeBoundary};
+use rocketmq_client::{BrokerSelection, Message, QueuePosition, TimeBoundary, TopicChange};
 use rocketmq_tests::{
     any_consumer::AnyConsumer,
     apache::{BrokerSpec, ClusterSpec},
@@ -37,6 +40,8 @@ async fn messages_that_have_expired_at_version_four_are_counted_and_do_not_distu
         case.send(10).await;
         commit_at(&cluster, 0, case, 4);
     }
+    cluster.create_topic("shrunk", 2).unwrap();
+    send(&client(&cluster), vec![Message::new("shrunk", "body"); 4]).await;
     let large = Message::new(&*filler.name, Vec::from_iter((0..600_000).map(|_| fastrand::u8(..))));
     send(&client(&cluster), vec![large; 2]).await;
     wait_until("the deletion of the first file", async || earliest(filler).await > 0).await;
@@ -72,6 +77,11 @@ async fn messages_that_have_expired_at_version_four_are_counted_and_do_not_distu
     let page = client(&cluster).admin().read_queue(&emptied[0].queues().await[0], 4).await.unwrap();
     assert_eq!((page.offsets, page.next_offset), (10..10, 10));
     assert_eq!(earliest(&emptied[0]).await, 0, "the first offset that the broker reports");
+    let mut change = TopicChange::default();
+    change.queues = Some(NonZeroU16::MIN);
+    let update =
+        client(&cluster).admin().timeout(BUDGET).update_topic("shrunk", change, &BrokerSelection::All).await;
+    assert_eq!(update.unwrap().remove(0).result.unwrap().after.read_queues, 1, "the closed queue is empty");
 }
 
 async fn earliest(case: &Case) -> i64 {

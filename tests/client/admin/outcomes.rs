@@ -33,10 +33,10 @@ async fn a_silent_broker_and_a_silent_member_cost_one_timeout_and_hide_nothing_e
 #[tokio::test(start_paused = true)]
 async fn a_change_says_for_each_broker_whether_it_may_have_been_made() {
     let (network, _) = cluster();
-    network.always("a:1", Reply::Bare);
+    network.peer("a:1", |request, _| healthy(request.code().0));
     let b = network.peer("b:1", |request, _| if request.code().0 == 201 { healthy(201) } else { Reply::Cut });
     let admin = network.client().admin();
-    let created = sendable(admin.create_group("g", GroupOptions::default(), &All)).await;
+    let created = sendable(admin.create_group("new", GroupOptions::default(), &All)).await;
     // Use a new client, because the first is still backing off from `b`.
     let admin = network.client().admin();
     for outcomes in [created, sendable(admin.delete_group("g", &All)).await] {

@@ -32,6 +32,8 @@ use crate::support::{
     scripted_pops::receive,
 };
 
+const TOPIC_CONFIG: i32 = 351;
+const TOPIC_NOT_EXIST: i32 = 17;
 const CREATE_TOPIC: i32 = 17;
 const END_TRANSACTION: i32 = 37;
 const CLUSTER: i32 = 106;
@@ -137,6 +139,10 @@ impl Handler for Server {
         let (header, body): (Box<dyn Header>, Bytes) = match code {
             ROUTE => (Box::new(()), ONE_BROKER.into()),
             CLUSTER => (Box::new(()), brokers.into()),
+            TOPIC_CONFIG => {
+                status = Code(TOPIC_NOT_EXIST);
+                (Box::new(()), Bytes::new())
+            }
             POP if state.has_delivered => return None,
             POP => {
                 let count = if self.code == BATCH_ACK { 2 } else { 1 };

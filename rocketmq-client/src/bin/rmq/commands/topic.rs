@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::args::{
-    CreateTopicArgs, DEFAULT_QUEUES, DeleteTopicArgs, MessageTypeArg, PermissionArg, TopicCommand,
+    CreateTopicArgs, DEFAULT_QUEUES, DeleteTopicArgs, DescribeTopicArgs, ListTopicsArgs, MessageTypeArg,
+    PermissionArg, TopicCommand,
 };
 use crate::{
-    connect::{admin, args::AdminArgs},
+    connect::admin,
     error::CommandError,
     output::{
         OutputFormat, json,
@@ -30,6 +31,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError>
     match command {
         TopicCommand::Create(args) => create(args).await?,
         TopicCommand::Delete(args) => delete(args).await?,
+        TopicCommand::Describe(args) => describe(args).await?,
         TopicCommand::List(args) => list(args).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -46,7 +48,7 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
         false => admin.route(&args.topic).await.map(|_| None),
     };
     match existing {
-        Ok(Some(outcomes)) => return report_update(&args.topic, &outcomes),
+        Ok(Some(outcomes)) => return report_update(&args.topic, change, &outcomes),
         Ok(None) => {
             return Err(CommandError::failed(
                 "the topic exists already; --update changes its settings, and with --broker also creates it \
@@ -91,7 +93,11 @@ fn change(args: &CreateTopicArgs) -> TopicChange {
     change
 }
 
-fn report_update(topic: &str, outcomes: &[BrokerOutcome<TopicUpdate>]) -> Result<(), CommandError> {
+fn report_update(
+    topic: &str,
+    change: TopicChange,
+    outcomes: &[BrokerOutcome<TopicUpdate>],
+) -> Result<(), CommandError> {
     print_updates(outcomes, topic, OutputFormat::Text, |update| {
         (update.before.map(settings), settings(update.after))
     })?;
@@ -99,9 +105,28 @@ fn report_update(topic: &str, outcomes: &[BrokerOutcome<TopicUpdate>]) -> Result
         let messages = update.unreadable.map_or_else(|| "the".to_owned(), |count| count.to_string());
         stderr::print(&format!(
             "warning: {messages} messages in closed queues at {} cannot be read; restore the earlier \
-             settings to read them",
+             permission to read them",
             Excerpt::name(broker)
         ));
+    }
+    for (broker, TopicUpdate { after, .. }) in successes(outcomes) {
+        if change.queues.is_some() && after.read_queues > after.write_queues {
+            stderr::print(&format!(
+                "note: {} keeps {} queues for reading, because the removed ones still store messages; repeat \
+                 this command once those have expired, by default after 72 hours",
+                Excerpt::name(broker),
+                after.read_queues
+            ));
+        }
+    }
+    let stops_sends = |(_, update): (&str, &TopicUpdate)| {
+        update.before.is_some_and(|before| before.permission != Some(TopicPermission::Read))
+    };
+    if change.permission == Some(TopicPermission::Read) && successes(outcomes).any(stops_sends) {
+        stderr::print(
+            "note: brokers do not check this permission, so running producers can send for up to 30 s more, \
+             until they refresh their routes",
+        );
     }
     require_all(outcomes)
 }
@@ -168,9 +193,38 @@ async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
     )
 }
 
-async fn list(args: AdminArgs) -> Result<(), CommandError> {
+async fn describe(DescribeTopicArgs { topic, admin: args }: DescribeTopicArgs) -> Result<(), CommandError> {
+    let outcomes = admin(&args.client)?.topic_settings(&topic).await?;
+    let yes_or_no = |is_set| cell(if is_set { "yes" } else { "no" });
+    let mut rows = Vec::new();
+    let mut lines = Vec::new();
+    for (broker, found) in successes(&outcomes) {
+        let mut settings = settings(*found);
+        let [permission, message_type] =
+            ["permission", "message_type"].map(|name| optional_cell(settings[name].as_str()));
+        rows.push(vec![
+            cell(broker),
+            permission,
+            cell(found.read_queues),
+            cell(found.write_queues),
+            message_type,
+            yes_or_no(found.is_ordered),
+            yes_or_no(found.is_compacted),
+        ]);
+        (settings["ordered"], settings["compacted"]) = (found.is_ordered.into(), found.is_compacted.into());
+        lines.extend(json::line(&json!({ "topic": topic, "broker": broker, "settings": settings })));
+    }
+    let header = ["BROKER", "PERMISSION", "READ QUEUES", "WRITE QUEUES", "TYPE", "ORDERED", "COMPACTED"];
+    stdout::print(&match args.output {
+        OutputFormat::Text => table(&header, rows.into_iter()).into_bytes(),
+        OutputFormat::Json => lines,
+    })?;
+    require_all(&outcomes)
+}
+
+async fn list(ListTopicsArgs { all, admin: args }: ListTopicsArgs) -> Result<(), CommandError> {
     let admin = admin(&args.client)?;
-    let topics = admin.topic_listing().await?;
+    let topics = if all { admin.topic_listing().await? } else { admin.application_topics().await? };
     stderr::warn_if_partial(&topics);
     let lines = topics.entries.iter().flat_map(|topic| match args.output {
         OutputFormat::Text => format!("{}\n", Excerpt::name(topic)).into_bytes(),

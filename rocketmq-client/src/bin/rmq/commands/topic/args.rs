@@ -22,13 +22,40 @@ pub(crate) enum TopicCommand {
     ///
     /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes is missing; 2 invalid arguments.
     Delete(DeleteTopicArgs),
-    /// Lists all topics, one per line
+    /// Prints a topic's settings at each of its brokers
+    ///
+    /// TYPE is the message type, or - if the broker stores none that rmq knows. ORDERED is the order flag that
+    /// `mqadmin updateTopic -o` sets.
+    ///
+    /// Exit code: 0 printed; 1 the topic does not exist, or a broker failed; 2 invalid arguments.
+    Describe(DescribeTopicArgs),
+    /// Lists the topics, one per line
     ///
     /// The results from all name servers are merged. A name server that fails causes a warning on standard
     /// error. With --output json, each line is an object with the field `topic`.
     ///
     /// Exit code: 0 printed; 1 no name server with a registered broker responded; 2 invalid arguments.
-    List(AdminArgs),
+    List(ListTopicsArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DescribeTopicArgs {
+    /// The topic
+    #[arg(short, long, value_name = "NAME")]
+    pub(crate) topic: String,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListTopicsArgs {
+    /// Includes the brokers' own system topics
+    #[arg(long)]
+    pub(crate) all: bool,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
 }
 
 #[derive(Debug, Args)]
@@ -41,7 +68,8 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_name = "N", default_value = DEFAULT_QUEUES, default_value_if("update", "true", None))]
     pub(crate) queues: Option<NonZeroU16>,
 
-    /// What clients may do with the topic; the default does not apply to --update
+    /// What clients may do with the topic. Brokers do not check it for sends, so running producers can send for
+    /// up to 30 s more. The default does not apply to --update
     #[arg(long, value_enum, default_value = "read-write", default_value_if("update", "true", None))]
     pub(crate) permission: Option<PermissionArg>,
 
@@ -54,8 +82,8 @@ pub(crate) struct CreateTopicArgs {
     pub(crate) brokers: BrokerSelectionArgs,
 
     /// Updates the topic if it already exists, and prints the old and new values. Only the given settings
-    /// change. Without --brokers or --cluster, only brokers that already have the topic are affected. Warns
-    /// if messages become unreadable
+    /// change. Without --brokers or --cluster, only brokers that already have the topic are affected. A lower
+    /// --queues applies only to sending while the removed queues store messages
     #[arg(long)]
     pub(crate) update: bool,
 
