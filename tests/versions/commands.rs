@@ -162,7 +162,7 @@ pub(crate) async fn group(it: &Fixture) -> Result<Support> {
 
 /// Brokers before 4.9.0 keep the offsets, which the command must say.
 async fn delete_group(it: &Fixture) -> Result<Support> {
-    let warning = it.remarks("group delete -g NAME --yes").await?;
+    let warning = it.remarks("group delete -g NAME --yes --force").await?;
     let offsets = it.harness(|cluster, _| cluster.request(0, GET_ALL_CONSUMER_OFFSET, &[], "")).await?;
     let are_kept = offsets.contains(&format!("\"{0}@{0}\"", it.name));
     assert_eq!([are_kept, warning.contains("4.9.0")], [it.is_before([4, 9, 0]); 2], "{warning}");

@@ -112,13 +112,20 @@ async fn a_running_member_that_does_not_report_its_queues_gets_its_retries() {
 #[tokio::test]
 async fn a_retry_topic_is_read_as_its_own_group_if_the_broker_allows_no_other() {
     let broker = with_pop_retries().await;
-    for (line, count) in [
-        ("message read -t %RETRY%g_t --output json", 3),
-        ("group recover -g g --yes --output json", 2),
-        ("consume -t %RETRY%g_t -g g_t --mode pull --ack none --from earliest --count 3 --output json", 3),
-    ] {
+    for (line, count) in
+        [("message read -t %RETRY%g_t --output json", 3), ("group recover -g g --yes --output json", 2)]
+    {
         let fault = "code=11,times=1,answer=16:retry topic does not match consumer group.";
         broker.set_faults(FaultSite::EveryBroker, [fault.parse().unwrap()]).unwrap();
         assert_eq!(run(&broker, line, 0).await.out.lines().count(), count, "{line}");
     }
+}
+
+#[tokio::test]
+async fn a_look_without_acks_never_pulls_as_the_group() {
+    let broker = with_pop_retries().await;
+    let fault = "code=11,answer=16:retry topic does not match consumer group.";
+    broker.set_faults(FaultSite::EveryBroker, [fault.parse().unwrap()]).unwrap();
+    let ended = run(&broker, "consume -t %RETRY%g_t -g g_t --mode pull --ack none --from earliest", 1).await;
+    assert!(ended.err.contains("use `rmq message read` for a retry topic"), "{ended:?}");
 }

@@ -32,6 +32,9 @@ async fn an_update_keeps_the_settings_that_no_command_shows() {
         assert!(out.contains("permission read-write -> read, read_queues 16, write_queues 8"), "{out}");
         run(cluster, &format!("group create -g {name} --update --disabled"), 0);
         assert_eq!(settings(), expected);
+        let topic = run(cluster, &format!("topic describe -t {name}"), 0).remove(0)["settings"].take();
+        // Version 4 ignores both in the request that creates a topic.
+        assert_eq!([topic["message_type"] == "fifo", topic["ordered"] == true], [is_five; 2], "{topic}");
     }
 }
 
@@ -64,7 +67,7 @@ async fn a_command_stays_in_its_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_warns_that_a_group_behind_a_proxy_receives_messages() {
+async fn a_group_that_receives_messages_behind_a_proxy_is_not_deleted() {
     let ((cluster, proxy), name) = (proxied(), "scope-proxied");
     cluster.create_topic(name, 1).unwrap();
     let member = client_at(proxy).group_consumer(name).subscribe(name, MessageFilter::All);
@@ -77,7 +80,9 @@ async fn a_plan_warns_that_a_group_behind_a_proxy_receives_messages() {
         is_told.then_some(()).ok_or(out + &err)
     })
     .await;
+    run(cluster, &format!("group delete -g {name} --yes"), 1);
     member.shutdown(BUDGET).await;
+    run(cluster, &format!("group delete -g {name} --yes --force"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,10 +118,14 @@ async fn stays_in_its_cluster(version: &str) {
     cluster.create_topic("local", 2).expect("running brokers");
     let plan = run(cluster, "topic delete -t local", 1);
     assert!(plan.len() == 2 && plan[1]["cluster"] == "other", "{plan:?}");
+    run(cluster, "topic delete -t local --yes", 1);
     run(cluster, "topic delete -t local --cluster other --yes", 0);
     assert_eq!([has(0, 21), has(1, 21)], [true, false]);
     let route = admin.route("local").await.expect("a route");
     assert_eq!(Vec::from_iter(route.iter().map(|broker| &broker.name)), ["broker-a"]);
+    cluster.create_topic("local", 2).expect("running brokers");
+    run(cluster, "topic delete -t local --all-clusters --yes", 0);
+    assert_eq!([has(0, 21), has(1, 21)], [false, false]);
 }
 
 /// Gives a topic its numbers of queues for reading and for sending, as `mqadmin updateTopic` does.

@@ -44,12 +44,13 @@ pub(super) async fn assert_right_for_retries(cluster: &Cluster, user: Credential
     }
 }
 
-/// A user who may not pull as `TOOLS_CONSUMER` can still peek at the `retried` topic, and is warned.
-pub(super) async fn assert_look_as_the_group(cluster: &Cluster, user: Credentials<'_>) {
+/// A user who may not pull as `TOOLS_CONSUMER` cannot peek at the `retried` topic as the group instead.
+pub(super) async fn assert_no_look_as_the_group(cluster: &Cluster, user: Credentials<'_>) {
     let output =
         run(cluster, user, "consume -g fenced --mode pull --ack none --from earliest --count 1").await;
-    let is_warned = String::from_utf8_lossy(&output.stderr).contains("reading as the group itself");
-    assert!(output.status.success() && output.stdout == b"body\n" && is_warned, "{output:?}");
+    let is_told =
+        String::from_utf8_lossy(&output.stderr).contains("--ack none reads as the group TOOLS_CONSUMER");
+    assert!(output.status.code() == Some(1) && output.stdout.is_empty() && is_told, "{output:?}");
 }
 
 async fn doctor(cluster: &Cluster, user: Credentials<'_>, arguments: &str) -> Vec<Value> {

@@ -15,7 +15,7 @@ mod watch;
 
 use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
 
-use rocketmq_client::{Client, ReceiveError};
+use rocketmq_client::Client;
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -153,14 +153,9 @@ impl<S: MessageSource> ConsumeRun<S> {
                 idle = watch.idle(limit) => return idle.map(|()| None),
             },
         };
-        received.map(Some).map_err(|error| {
-            let advises_pull = matches!(error, ReceiveError::Proxy { .. } | ReceiveError::Refused(_))
-                && error.to_string().contains("PullConsumer");
-            CommandError::failed(format_args!(
-                "{error}{}",
-                if advises_pull { "; try --mode pull" } else { "" }
-            ))
-        })
+        received
+            .map(Some)
+            .map_err(|error| CommandError::failed(format_args!("{error}{}", self.source.advice(&error))))
     }
 }
 

@@ -19,8 +19,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::{
-    args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs},
-    output::{NO_MEMBERS, settings, warn_of_unseen_members},
+    args::{CreateGroupArgs, DeleteGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs},
+    output::{NO_MEMBERS, settings, unseen_members},
 };
 use crate::{
     connect::admin,
@@ -127,7 +127,7 @@ fn change(args: &CreateGroupArgs) -> GroupChange {
     change
 }
 
-async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
+async fn delete(DeleteGroupArgs { force, change: args }: DeleteGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
     let mut found = admin.describe_group(name).await?.brokers;
@@ -160,8 +160,10 @@ async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
     if brokers.is_empty() {
         return Err(AdminError::GroupNotFound(format!("{name} at the selected brokers")).into());
     }
-    warn_of_unseen_members(&found);
-    args.confirm.confirm(&match common.output {
+    let refusal = unseen_members(&found)
+        .filter(|_| !force)
+        .map(|reason| format!("{reason}. Stop them, and wait a minute or pass --force"));
+    args.confirm.confirm_unless(refusal, &match common.output {
         OutputFormat::Text => {
             let table = table(&["BROKER", "LAG", "TOPICS"], rows.into_iter());
             format!(

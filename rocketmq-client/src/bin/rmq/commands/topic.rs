@@ -2,7 +2,7 @@
 
 pub(super) mod args;
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use rocketmq_client::{
     AdminError, BrokerOutcome, TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings,
@@ -23,7 +23,7 @@ use crate::{
         OutputFormat, json,
         outcomes::{print_changes, print_updates, require_all, require_none, require_plan, successes},
         stderr, stdout,
-        table::{cell, optional_cell, table},
+        table::{cell, list_cell, optional_cell, table},
     },
 };
 
@@ -172,13 +172,20 @@ async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
             "plan": "delete", "topic": topic, "cluster": cluster, "broker": broker, "queues": queues, "messages": messages,
         })));
     }
-    args.confirm.confirm(&match args.admin.output {
-        OutputFormat::Text => {
-            let table = table(&["CLUSTER", "BROKER", "QUEUES", "MESSAGES"], rows.into_iter());
-            format!("plan: delete topic {topic} and its messages\n{table}").into()
-        }
-        OutputFormat::Json => lines,
-    })?;
+    let clusters = BTreeSet::from_iter(route.iter().map(|broker| &broker.cluster));
+    let refusal = (clusters.len() > 1 && args.cluster.is_none() && !args.all_clusters).then(|| {
+        format!("the topic is in the clusters {}; pass --cluster NAME or --all-clusters", list_cell(clusters))
+    });
+    args.confirm.confirm_unless(
+        refusal,
+        &match args.admin.output {
+            OutputFormat::Text => {
+                let table = table(&["CLUSTER", "BROKER", "QUEUES", "MESSAGES"], rows.into_iter());
+                format!("plan: delete topic {topic} and its messages\n{table}").into()
+            }
+            OutputFormat::Json => lines,
+        },
+    )?;
     let deletion = match &args.cluster {
         Some(cluster) => admin.delete_topic_in_cluster(topic, cluster).await?,
         None => admin.delete_topic(topic).await?,

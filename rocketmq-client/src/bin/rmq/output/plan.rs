@@ -23,4 +23,11 @@ impl ConfirmArgs {
             Err(CommandError::failed("nothing was changed; --yes carries out this plan"))
         }
     }
+
+    /// Like [`confirm`](Self::confirm), but fails after the plan if there is a `refusal`.
+    pub(crate) fn confirm_unless(self, refusal: Option<String>, plan: &[u8]) -> Result<(), CommandError> {
+        let Some(refusal) = refusal else { return self.confirm(plan) };
+        stdout::print(plan)?;
+        Err(CommandError::failed(format_args!("nothing was changed: {refusal}")))
+    }
 }

@@ -66,6 +66,12 @@ impl MessageSource for PopSource {
         self.consumer.receive_batch(max).await
     }
 
+    fn advice(&self, error: &ReceiveError) -> &'static str {
+        let advises_pull = matches!(error, ReceiveError::Proxy { .. } | ReceiveError::Refused(_))
+            && error.to_string().contains("PullConsumer");
+        if advises_pull { "; try --mode pull" } else { "" }
+    }
+
     async fn add_written(&mut self, delivery: Delivery) {
         self.settlement.add_written(delivery).await;
     }

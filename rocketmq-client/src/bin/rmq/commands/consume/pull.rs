@@ -1,10 +1,9 @@
 //! `--mode pull`: receives from all queues of the topic.
 
-use std::{cell::RefCell, num::NonZeroUsize, rc::Rc};
+use std::num::NonZeroUsize;
 
 use rocketmq_client::{
-    Client, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, ReceiveError,
-    cli_bridge::FOREIGN_RETRY_TOPIC,
+    Client, PullConsumer, PullShutdownReport, PulledMessage, ReceiveError, cli_bridge::FOREIGN_RETRY_TOPIC,
 };
 use rocketmq_transport::ErrorChain;
 
@@ -14,13 +13,10 @@ use super::{
     source::{MessageSource, OffsetCounts, SourceReport},
     watch::StatusWatch,
 };
-use crate::{error::CommandError, output::stderr};
+use crate::error::CommandError;
 
 pub(super) struct PullSource {
-    /// Shared with the status watch, which must see the replacement if there is one.
-    consumer: Rc<RefCell<PullConsumer>>,
-    /// The fallback if brokers refuse the read-only consumer's pulls. It pulls under the group's own name.
-    replacement: Option<PullConsumerBuilder>,
+    consumer: PullConsumer,
     /// Whether the offsets of written messages are committed.
     acks: bool,
     acked: u64,
@@ -38,14 +34,9 @@ impl PullSource {
         let builder = if args.ignore_other_members { builder.ignore_other_members() } else { builder };
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let acks = args.ack != AckArg::None;
-        let (builder, replacement) =
-            if acks { (builder, None) } else { (builder.clone().read_only(), Some(builder)) };
+        let builder = if acks { builder } else { builder.read_only() };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        Ok(Self { consumer: Rc::new(RefCell::new(consumer)), replacement, acks, acked: 0 })
-    }
-
-    fn consumer(&self) -> PullConsumer {
-        self.consumer.borrow().clone()
+        Ok(Self { consumer, acks, acked: 0 })
     }
 }
 
@@ -53,21 +44,21 @@ impl MessageSource for PullSource {
     type Message = PulledMessage;
 
     fn watch(&self) -> StatusWatch {
-        let consumer = Rc::clone(&self.consumer);
-        StatusWatch::new(move || consumer.borrow().status())
+        let consumer = self.consumer.clone();
+        StatusWatch::new(move || consumer.status())
     }
 
     async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
-        let error = match self.consumer().receive_batch(max).await {
-            Err(error) if self.replacement.is_some() && is_about_tools_group(&error) => error,
-            received => return received,
-        };
-        stderr::print(&format!(
-            "warning: {error}; reading as the group itself, which can make its POP consumers skip these messages"
-        ));
-        let replacement = self.replacement.take().and_then(|builder| builder.build().ok());
-        self.consumer.replace(replacement.ok_or(error)?);
-        self.consumer().receive_batch(max).await
+        self.consumer.receive_batch(max).await
+    }
+
+    fn advice(&self, error: &ReceiveError) -> &'static str {
+        if !self.acks && is_about_tools_group(error) {
+            "; --ack none reads as the group TOOLS_CONSUMER, because a pull as the group itself can make its POP \
+             consumers skip messages. Allow that group, or use `rmq message read` for a retry topic"
+        } else {
+            ""
+        }
     }
 
     async fn add_written(&mut self, message: PulledMessage) {
@@ -82,7 +73,7 @@ impl MessageSource for PullSource {
 
     async fn finish(self) -> impl SourceReport {
         let PullShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =
-            self.consumer().shutdown(SHUTDOWN_TIMEOUT).await;
+            self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
         // With `--ack none`, uncommitted offsets are expected.
         let uncommitted = if self.acks { uncommitted } else { 0 };
         OffsetCounts { acked: self.acked, committed, uncommitted, unreadable, skipped, truncated }

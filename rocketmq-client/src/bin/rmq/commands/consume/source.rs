@@ -16,6 +16,11 @@ pub(super) trait MessageSource {
     /// Waits for the next message, and returns it with those that are buffered, up to `max`. Cancel safe.
     async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<Self::Message>, ReceiveError>;
 
+    /// What the user can do about an error of [`receive`](Self::receive), as a suffix of its text.
+    fn advice(&self, _: &ReceiveError) -> &'static str {
+        ""
+    }
+
     /// Acks a message that was written, if acks are wanted.
     async fn add_written(&mut self, message: Self::Message);
 

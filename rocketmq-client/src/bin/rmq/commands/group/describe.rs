@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     args::{DescribeGroupArgs, GroupArgs},
     load::{self, age},
-    output::{member_cell, settings, stranded_json, warn_of_unseen_members},
+    output::{member_cell, settings, stranded_json, unseen_members},
 };
 use crate::{
     connect::admin,
@@ -145,7 +145,9 @@ fn warn(group: &GroupDescription) {
     for error in group.stranded_retries_errors() {
         stderr::print(&format!("warning: it is unknown whether retries are stranded: {error}"));
     }
-    warn_of_unseen_members(&group.brokers);
+    if let Some(warning) = unseen_members(&group.brokers) {
+        stderr::print(&format!("warning: {warning}"));
+    }
 }
 
 fn brokers_text(group: &GroupDescription) -> String {

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use crate::output::{
     outcomes::successes,
-    stderr,
     table::{cell, list_cell},
 };
 
@@ -35,17 +34,18 @@ pub(super) fn settings(options: GroupOptions) -> Value {
     })
 }
 
-/// Warns if brokers that list no member deliver messages to the group.
-pub(super) fn warn_of_unseen_members(brokers: &[BrokerOutcome<GroupAtBroker>]) {
+/// Says so if brokers that list no member deliver messages to the group.
+pub(super) fn unseen_members(brokers: &[BrokerOutcome<GroupAtBroker>]) -> Option<String> {
     let is_read =
         |(_, group): &(&str, &GroupAtBroker)| group.member_ids.is_empty() && group.delivered_per_second > 0.0;
     let names = Vec::from_iter(successes(brokers).filter(is_read).map(|(broker, _)| broker));
-    if !names.is_empty() {
-        stderr::print(&format!(
-            "warning: the group has received messages from {} in the last minute; consumers that cannot be seen may still run, for example behind a proxy",
+    (!names.is_empty()).then(|| {
+        format!(
+            "the group has received messages from {} in the last minute; consumers that cannot be seen may \
+             still run, for example behind a proxy",
             list_cell(names)
-        ));
-    }
+        )
+    })
 }
 
 pub(super) const NO_MEMBERS: &str =

@@ -16,11 +16,12 @@ pub(crate) enum TopicCommand {
     /// Exit code: 0 created everywhere; 1 failed on some brokers, or the topic already exists; 2 invalid
     /// arguments.
     Create(CreateTopicArgs),
-    /// Deletes a topic and its messages from all brokers or from one cluster, and then removes its route
+    /// Deletes a topic and its messages from its brokers, and then removes its route
     ///
     /// --timeout applies separately to planning and to deleting.
     ///
-    /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes is missing; 2 invalid arguments.
+    /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes or the choice of a cluster is
+    /// missing; 2 invalid arguments.
     Delete(DeleteTopicArgs),
     /// Prints a topic's settings at each of its brokers
     ///
@@ -97,9 +98,13 @@ pub(crate) struct DeleteTopicArgs {
     #[arg(long, short = 't', value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Deletes the topic only in this cluster [default: all clusters]
+    /// Deletes the topic only in this cluster. A topic in several clusters needs this or --all-clusters
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
+
+    /// Deletes the topic in all clusters that have it
+    #[arg(long, conflicts_with = "cluster")]
+    pub(crate) all_clusters: bool,
 
     #[command(flatten)]
     pub(crate) confirm: ConfirmArgs,
