@@ -42,6 +42,12 @@ impl ServerVersion {
         }
     }
 
+    /// Whether the broker is known to store a reset by default, instead of forwarding it to the members
+    /// (`useServerSideResetOffset`).
+    pub(crate) fn stores_resets(self) -> bool {
+        self.release() >= Some(Release(5, 2, 0))
+    }
+
     /// Whether every offset of a queue is known to have had a message. Version 5 introduced compacted and
     /// static topics, whose offsets have gaps.
     pub(crate) const fn has_contiguous_offsets(self) -> bool {

@@ -74,6 +74,7 @@ impl Admin {
                 name: name.as_str().into(),
                 address: Some(address.clone()),
                 queues: 0,
+                is_static: false,
             })
             .collect();
         let outcomes = self.fan_out(targets, deadline, status).await;

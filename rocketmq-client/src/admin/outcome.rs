@@ -39,11 +39,18 @@ pub(super) struct Target {
     pub(super) address: Option<String>,
     /// The number of its queues in the route, if the call is about a topic.
     pub(super) queues: u32,
+    /// Whether the call is about a static topic.
+    pub(super) is_static: bool,
 }
 
 impl From<&TopicBroker> for Target {
     fn from(broker: &TopicBroker) -> Self {
-        Self { name: broker.name.as_str().into(), address: broker.master.clone(), queues: broker.queues() }
+        Self {
+            name: broker.name.as_str().into(),
+            address: broker.master.clone(),
+            queues: broker.queues(),
+            is_static: broker.static_queues.is_some(),
+        }
     }
 }
 
@@ -67,6 +74,7 @@ impl Admin {
                 name: name.as_str().into(),
                 address: broker.master().map(Into::into),
                 queues: 0,
+                is_static: false,
             })
             .collect())
     }
@@ -87,10 +95,11 @@ impl Admin {
         deadline: RequestDeadline,
         work: impl Fn(BrokerCaller) -> F,
     ) -> Vec<BrokerOutcome<T>> {
-        let outcome = |Target { name, address, queues }| {
+        let outcome = |Target { name, address, queues, is_static }| {
             let peer = address.and_then(|address| self.client.routes.addresses().reachable(&address));
-            let work = peer
-                .map(|peer| work(BrokerCaller { queues, ..BrokerCaller::new(self, &name, peer, deadline) }));
+            let work = peer.map(|peer| {
+                work(BrokerCaller { queues, is_static, ..BrokerCaller::new(self, &name, peer, deadline) })
+            });
             async move {
                 let result = match work {
                     Some(work) => work.await,
@@ -111,12 +120,21 @@ pub(super) struct BrokerCaller {
     pub(super) peer: Peer,
     /// As in [`Target`].
     pub(super) queues: u32,
+    /// As in [`Target`].
+    pub(super) is_static: bool,
     deadline: Mutex<RequestDeadline>,
 }
 
 impl BrokerCaller {
     pub(super) fn new(admin: &Admin, name: &Arc<str>, peer: Peer, deadline: RequestDeadline) -> Self {
-        Self { admin: admin.clone(), name: Arc::clone(name), peer, queues: 0, deadline: Mutex::new(deadline) }
+        Self {
+            admin: admin.clone(),
+            name: Arc::clone(name),
+            peer,
+            queues: 0,
+            is_static: false,
+            deadline: Mutex::new(deadline),
+        }
     }
 
     pub(super) fn deadline(&self) -> RequestDeadline {

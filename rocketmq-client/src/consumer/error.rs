@@ -57,6 +57,20 @@ pub enum ReceiveError {
         /// The offset that the next message will have.
         latest: i64,
     },
+    /// The group of a [`PopConsumer`](crate::PopConsumer) stands before the broker's main log in a queue of a
+    /// compacted topic. The broker keeps those older messages, but refuses POP's acks of them.
+    #[error(
+        "{queue} is compacted, and POP cannot receive its messages before offset {first}: use a GroupConsumer \
+         or a PullConsumer. To skip them instead, start a new group at Latest, or run `rmq group reset` with \
+         --to 2000-01-01"
+    )]
+    #[non_exhaustive]
+    Compacted {
+        /// The queue.
+        queue: MessageQueue,
+        /// The queue's first offset in the main log.
+        first: i64,
+    },
     /// The consumer was shut down.
     #[error("the consumer was shut down")]
     Closed,
@@ -147,7 +161,7 @@ impl ReceiveError {
     /// Whether one broker refuses the consumer, while others may serve it.
     pub(super) fn is_refusal(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::NoSuchGroup { .. } => true,
+            Self::Refused(_) | Self::NoSuchGroup { .. } | Self::Compacted { .. } => true,
             Self::Position { error: OffsetError::Operation(error), .. } => is_rejection(error),
             _ => false,
         }
@@ -164,6 +178,7 @@ impl ReceiveError {
         match self {
             Self::Refused(_)
             | Self::InvalidOffset { .. }
+            | Self::Compacted { .. }
             | Self::Closed
             | Self::Proxy { .. }
             | Self::NoSuchGroup { .. } => true,
@@ -184,7 +199,7 @@ impl ReceiveError {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.code_id(),
             Self::Route(error) => error.code_id(),
             Self::Position { error, .. } => error.code_id(),
-            Self::InvalidOffset { .. } => "RMQ-C17",
+            Self::InvalidOffset { .. } | Self::Compacted { .. } => "RMQ-C17",
             Self::Closed => "RMQ-C10",
             Self::Hook { .. } => "RMQ-C25",
             Self::MemberConflict { .. } => "RMQ-C30",
@@ -199,9 +214,10 @@ impl ReceiveError {
         match self {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.stage(),
             Self::Position { error, .. } => error.stage(),
-            Self::InvalidOffset { .. } | Self::Proxy { .. } | Self::NoSuchGroup { .. } => {
-                Stage::AwaitingResponse
-            }
+            Self::InvalidOffset { .. }
+            | Self::Compacted { .. }
+            | Self::Proxy { .. }
+            | Self::NoSuchGroup { .. } => Stage::AwaitingResponse,
             Self::Route(_)
             | Self::Closed
             | Self::NotReadable { .. }
@@ -218,7 +234,10 @@ impl ReceiveError {
         match self {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.certainty(),
             Self::Position { error, .. } => error.certainty(),
-            Self::InvalidOffset { .. } | Self::Proxy { .. } | Self::NoSuchGroup { .. } => Certainty::Refused,
+            Self::InvalidOffset { .. }
+            | Self::Compacted { .. }
+            | Self::Proxy { .. }
+            | Self::NoSuchGroup { .. } => Certainty::Refused,
             Self::Route(_)
             | Self::Closed
             | Self::NotReadable { .. }

@@ -302,13 +302,6 @@ pub const EVENTS: &[Event] = &[
         next: "Run the reset again.",
     },
     Event {
-        name: "reset_skips_compacted",
-        title: "a reset leaves out the oldest messages of a compacted topic",
-        party: Application,
-        next: "If the group needs them and does not use POP, stop its members, and repeat the reset with \
-               `--compacted`.",
-    },
-    Event {
         name: "queue_removed",
         title: "a queue was removed from the topic",
         party: Broker,
@@ -568,13 +561,6 @@ pub const EVENTS: &[Event] = &[
             "With popConsumerKVServiceEnable, messages that the group has pulled but not committed are \
              skipped."
         ),
-    },
-    Event {
-        name: "pop_skips_compacted",
-        title: "POP skips the oldest messages of a compacted topic",
-        party: Application,
-        next: "The broker refuses acks of messages that have left its main log. To receive them, use a \
-               GroupConsumer or a PullConsumer in a new group that starts at Earliest.",
     },
     Event {
         name: "start_left_to_broker",

@@ -12,6 +12,7 @@ pub(crate) mod group_progress;
 pub(crate) mod producer_connections;
 pub(crate) mod query;
 pub(crate) mod reading;
+pub(crate) mod queue_history;
 pub(crate) mod running_info;
 pub(crate) mod runtime_info;
 pub(crate) mod topic_config;

@@ -69,6 +69,26 @@ async fn a_topic_that_the_members_do_not_read_is_reset() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_that_would_reach_only_one_of_several_broadcasting_members_is_refused() {
+    let name = "managed-broadcast";
+    for (cluster, code) in [(cluster(), 1), (cluster_of_version_four(), 0)] {
+        let folder = tempfile::tempdir().unwrap();
+        cluster.create_topic(name, 1).unwrap();
+        let mut members = Vec::new();
+        for (count, code) in [(1, 0), (2, code)] {
+            let member = client(cluster).group_consumer(name).subscribe(name, MessageFilter::All);
+            let member = member.broadcast(folder.path().join(count.to_string())).build().unwrap();
+            member.start().await.unwrap();
+            members.push(member);
+            let is_listed =
+                || listed(cluster, name).filter(|ids| ids[count - 1].is_string()).ok_or("too few");
+            eventually(is_listed).await;
+            run(cluster, &format!("group reset -g {name} -t {name} --to latest --yes --wait 0"), code);
+        }
+    }
+}
+
 async fn compare(cluster: &Cluster, version: &'static str) {
     let admin = &mut MqAdmin::start(version, cluster.namesrv());
     cluster.create_topic(NAME, 2).expect("a running broker");
@@ -103,7 +123,7 @@ async fn compare(cluster: &Cluster, version: &'static str) {
     until(cluster, "owners", json!([[], []])).await;
     run(cluster, "group delete -g managed", 1);
     assert_eq!(run(cluster, "topic delete -t managed", 1)[0]["messages"], 6);
-    assert_eq!(run(cluster, "group delete -g managed --yes", 0)[1]["outcome"], "done");
+    assert_eq!(run(cluster, "group delete -g managed --yes --force", 0)[1]["outcome"], "done");
     assert!(!admin.run(&PROGRESS).await.contains("managed broker-a"));
     assert_eq!(run(cluster, "topic delete -t managed --yes", 0)[1]["outcome"], "done");
     assert!(cluster.request(0, 202, &[("topic", NAME)], "").is_err());

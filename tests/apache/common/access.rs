@@ -81,7 +81,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
     group::on_one_thread(pop::assert_right_for_retries(&cluster, ("alice", "alicesecret")));
-    pop::assert_look_as_the_group(&cluster, ("alice", "alicesecret")).await;
+    pop::assert_no_look_as_the_group(&cluster, ("alice", "alicesecret")).await;
     assert_lost_messages_need_no_further_right(&cluster).await;
     group::on_one_thread(assert_members_of_version_five(&cluster));
     assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
@@ -183,6 +183,9 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
         let remark = format!("org.apache.rocketmq.acl.common.AclException: {remark}");
         assert_refused(&cluster, who, topic, (1, &remark)).await;
     }
+    let clients =
+        [("rootuser", "rootsecret"), ("alice01", "alicesecret")].map(|who| client_of(&cluster, who));
+    group::assert_reset_by_time_is_followed(&clients[0], &clients[1]).await;
     let client = client_of(&cluster, ("alice01", "alicesecret"));
     assert_creates_no_topic(&client, "Need admin permission for request code=17").await;
     group::on_one_thread(async {
@@ -369,6 +372,7 @@ accounts:
       - fenced=SUB
       - missing=SUB
       - absent=SUB
+      - timed=SUB
 ";
 
 // Names from Apache's `RequestCode`.

@@ -2,11 +2,10 @@
 
 use rocketmq_client::{PullConsumer, QueuePosition, StartPosition};
 use rocketmq_transport::{Command, test_support::LogSink};
-use tokio::time::sleep;
 
 use crate::support::{
-    group_brokers::{MIN_OFFSET, text},
-    network::{COMMIT, COMMITTED, MS, Network, ONE_QUEUE, PULL, Reply, STORED, answer},
+    group_brokers::{MAX_OFFSET, MIN_OFFSET, text},
+    network::{COMMIT, COMMITTED, MS, Network, ONE_QUEUE, POP, PULL, Reply, STORED, answer},
     records::{Popped, Pulled},
     scripted_pops::{self as pop, once},
     scripted_pulls::{builder, pull, receive},
@@ -45,26 +44,34 @@ async fn the_pull_that_finds_the_first_offset_does_not_lose_a_reset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pop_warns_of_a_compacted_topic_without_a_pull_or_a_commit() {
-    let expired = Reply::Offset(MS, 50);
-    for (reported, settings, warnings) in [
-        (expired, Reply::Body(MS, r#"{"attributes":{"cleanup.policy":"COMPACTION"}}"#), 1),
-        (expired, Reply::Body(MS, r#"{"attributes":{}}"#), 0),
-        (FORBIDDEN, FORBIDDEN, 0),
+async fn pop_refuses_to_start_before_the_main_log_of_a_compacted_topic() {
+    let compacted = Reply::Body(MS, r#"{"attributes":{"cleanup.policy":"COMPACTION"}}"#);
+    for (committed, settings, is_refused) in [
+        (NO_OFFSET, compacted, true),
+        (Reply::Offset(MS, 0), compacted, true),
+        (Reply::Offset(MS, 49), compacted, true),
+        (Reply::Offset(MS, 50), compacted, false),
+        (NO_OFFSET, Reply::Body(MS, r#"{"attributes":{}}"#), false),
+        (NO_OFFSET, FORBIDDEN, false),
     ] {
-        let (log, network) = (LogSink::install(), Network::default());
+        let network = Network::default();
         network.name_server(ONE_QUEUE);
         let broker = network.peer("a:1", move |request, nth| match request.code().0 {
-            COMMITTED => NO_OFFSET,
-            MIN_OFFSET => reported,
+            COMMITTED => committed,
+            MIN_OFFSET => Reply::Offset(MS, 50),
+            MAX_OFFSET => Reply::Offset(MS, 60),
             TOPIC_CONFIG => settings,
             _ => pop::confirm(request, nth, once(Popped::singles(50, 1))),
         });
         let consumer = network.client().pop_consumer("billing", "orders").start(StartPosition::Earliest);
-        drop(pop::receive(&consumer.build().unwrap()).await);
-        sleep(SECOND).await;
-        assert_eq!(log.with_event("pop_skips_compacted").len(), warnings);
-        assert!(broker.seen(PULL).is_empty() && broker.seen(COMMIT).is_empty());
+        let error = consumer.build().unwrap().receive().await.err();
+        assert_eq!(error.is_some(), is_refused, "{error:?}");
+        assert!(
+            error.is_none_or(|error| error.to_string().contains("before offset 50: use a GroupConsumer"))
+        );
+        // A POP would store the first offset of the main log for the group.
+        assert_eq!(broker.seen(POP).is_empty(), is_refused);
+        assert!(broker.seen(COMMIT).is_empty());
     }
 }
 

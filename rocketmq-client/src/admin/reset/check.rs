@@ -105,7 +105,8 @@ impl Check<'_> {
         let before = self.ask(self.member_ids().await?).await;
         let began = Instant::now();
         let queues = self.reset.run(&self.caller()).await?;
-        let mut watch = Watch::new(&self.reset.topic, &queues, before);
+        let mut watch =
+            Watch::new(&self.reset.topic, &queues, matches!(self.reset.to, ResetPoint::Time(_)), before);
         let waiting = Instant::now();
         let mut next_repeat = waiting + REPEAT_INTERVAL;
         while !self.wait.is_zero() {
@@ -171,9 +172,9 @@ impl Check<'_> {
 
     /// The broker with a new deadline, so that a silent member does not use up the time of later requests.
     fn caller(&self) -> BrokerCaller {
-        let BrokerCaller { admin, name, peer, queues, .. } = &self.broker;
+        let BrokerCaller { admin, name, peer, queues, is_static, .. } = &self.broker;
         let mut caller = BrokerCaller::new(admin, name, peer.clone(), RequestDeadline::after(admin.timeout));
-        caller.queues = *queues;
+        (caller.queues, caller.is_static) = (*queues, *is_static);
         caller
     }
 }

@@ -58,6 +58,8 @@ pub(super) enum Conclusion {
 #[derive(Debug)]
 pub(super) struct Evidence {
     to: i64,
+    /// The lowest offset at which a member may say that it has followed.
+    lowest: i64,
     /// The offset before the reset.
     old: i64,
     /// The highest offset so far.
@@ -74,7 +76,23 @@ impl Evidence {
     /// For a reset from `old` to `to`. The offset in `before` takes the place of `old`.
     pub(super) fn new(old: i64, to: i64, before: Option<Sample>) -> Self {
         let old = before.map(|it| it.offset).filter(|offset| *offset >= 0).unwrap_or(old);
-        Self { to, old, highest: old, before, last: before, was_released: false, has_followed: false }
+        Self {
+            to,
+            lowest: to,
+            old,
+            highest: old,
+            before,
+            last: before,
+            was_released: false,
+            has_followed: false,
+        }
+    }
+
+    /// For a reset to a time. An old broker names the nearest message, which may be the one before the target. A
+    /// member that may not read as the tools group cannot correct that.
+    pub(super) const fn by_time(mut self) -> Self {
+        self.lowest = self.to.saturating_sub(1);
+        self
     }
 
     /// Adds a report that has arrived `elapsed` after the reset began. `stats` were read after the report.
@@ -84,7 +102,9 @@ impl Evidence {
             self.was_released = true;
             return;
         };
-        let is_reported = sample.followed.is_some_and(|(offset, age)| offset == self.to && age <= elapsed);
+        let is_reported = sample
+            .followed
+            .is_some_and(|(offset, age)| (self.lowest..=self.to).contains(&offset) && age <= elapsed);
         let has_moved = if self.repeats_nothing() {
             sample.offset >= self.to
         } else {
@@ -210,6 +230,16 @@ mod tests {
             let followed = Some((offset, Duration::from_secs(age_s)));
             let sample = Sample { reports_resets: true, followed, ..at(30, 100) };
             assert_eq!(conclude(at(20, 0), 0, &[Some(sample)], (30, 30)), expected);
+        }
+    }
+
+    #[test]
+    fn a_report_of_the_offset_before_the_target_counts_only_for_a_time() {
+        let sample = Sample { reports_resets: true, followed: Some((4, Duration::ZERO)), ..at(20, 100) };
+        let evidence = || Evidence::new(20, 5, Some(at(20, 0)));
+        for (mut evidence, expected) in [(evidence(), NotFollowed), (evidence().by_time(), Followed)] {
+            evidence.observe(Some(sample), None, Duration::from_secs(1));
+            assert_eq!(evidence.conclusion(None), expected);
         }
     }
 

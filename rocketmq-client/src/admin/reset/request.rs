@@ -16,10 +16,14 @@ use crate::{
         handle::Admin,
         outcome::{BrokerCaller, BrokerOutcome, Target},
     },
+    cluster::requests::optional::{is_unanswered, is_unserved},
     compatibility::Feature,
     message::queue::MessageQueue,
     protocol::{
-        admin::{consumer_connections::GetConsumerConnections, group_config::GetAllGroups},
+        admin::{
+            consumer_connections::GetConsumerConnections, group_config::GetAllGroups,
+            queue_history::GetQueueHistory,
+        },
         consume::pull::PullRequest,
         offsets::{
             commit_offset::CommitOffset,
@@ -34,8 +38,11 @@ use crate::{
 pub enum ResetPoint {
     /// At the first message that is still stored.
     ///
-    /// In a compacted topic, that is the first message in the broker's main log. If older ones may exist, the
-    /// reset logs `reset_skips_compacted`; [`EarliestCompacted`](Self::EarliestCompacted) includes them.
+    /// In a compacted topic, that includes the messages that have left the broker's main log. If there may be
+    /// any, stop the group's members first, because the broker cannot tell them of such an offset. The reset
+    /// fails with [`AdminError::InvalidReset`] if the broker lists any member. It does not list those behind a
+    /// proxy, whose commits undo the reset. A [`PopConsumer`](crate::PopConsumer) cannot continue there, and
+    /// fails with [`ReceiveError::Compacted`](crate::ReceiveError::Compacted).
     Earliest,
     /// After the last message.
     Latest,
@@ -58,14 +65,6 @@ pub enum ResetPoint {
         /// the queue.
         offset: i64,
     },
-    /// Like [`Earliest`](Self::Earliest), but includes the messages of a compacted topic that have left the
-    /// broker's main log.
-    ///
-    /// Stop the group's members first, because the broker cannot tell them of such an offset. The reset fails
-    /// with [`AdminError::InvalidReset`] if the broker lists any. It does not list those behind a proxy,
-    /// whose commits undo the reset. Do not use this for a POP group: the broker refuses its acks of those
-    /// messages, so an ordered queue would never get past them.
-    EarliestCompacted,
 }
 
 /// A consumer group's offset in one queue, before and after a reset.
@@ -110,8 +109,16 @@ impl Admin {
     ///
     /// A broker before 5.2 only forwards the reset to the members, so this call also commits the offsets
     /// there, for queues that have no owner at the moment. Stop consumers that are not registered there,
-    /// because their commits overwrite the reset. Members that broadcast keep their own offsets, and may miss
-    /// a reset. Static topics need [`Offsets::commit`](crate::Offsets::commit).
+    /// because their commits overwrite the reset.
+    ///
+    /// A broker changes nothing and reports [`AdminError::InvalidReset`] in its outcome in these cases, which
+    /// [`plan_reset`](Self::plan_reset) shows beforehand:
+    ///
+    /// - Several members broadcast, and the broker has version 5.2 or later. Only one of them would learn of
+    ///   the reset.
+    /// - A static topic's queue has moved, or has another id than the physical queue that stores it. Use
+    ///   [`Offsets::commit`](crate::Offsets::commit).
+    /// - The group has members, and [`ResetPoint::Earliest`] is before the main log of a compacted topic.
     ///
     /// # Errors
     ///
@@ -168,7 +175,7 @@ impl Admin {
 pub(super) struct Reset {
     pub(super) group: String,
     pub(super) topic: String,
-    to: ResetPoint,
+    pub(super) to: ResetPoint,
 }
 
 /// What a reset will do at one broker.
@@ -340,9 +347,49 @@ impl Reset {
                 )));
             }
         }
+        self.require_physical(broker, &ranges).await?;
+        self.require_one_listener(broker).await?;
         let before_log = self.include_compacted(broker, &mut ranges).await?;
         let plans = ranges.into_iter().map(|range| self.plan_queue(broker, range));
         Ok(Plan { queues: broker.try_all(plans.collect()).await?, before_log })
+    }
+
+    /// Brokers list and reset a static topic's physical queues, but commit in the topic's own.
+    async fn require_physical(&self, broker: &BrokerCaller, ranges: &[QueueRange]) -> Result<(), AdminError> {
+        if !broker.is_static || ranges.is_empty() {
+            return Ok(());
+        }
+        let history = broker.read("settings", &GetQueueHistory { topic: &self.topic }).await?;
+        if ranges.iter().all(|range| history.is_physical(range.queue.id())) {
+            return Ok(());
+        }
+        Err(AdminError::InvalidReset(format!(
+            "the queues of this static topic have moved, or have other ids than those that store them at broker \
+             {}; set the group's offsets with Offsets::commit",
+            Excerpt::name(&broker.name)
+        )))
+    }
+
+    /// A broker that stores a reset announces it to one pull of each queue, but each broadcasting member has
+    /// offsets of its own.
+    async fn require_one_listener(&self, broker: &BrokerCaller) -> Result<(), AdminError> {
+        if !broker.version().await?.stores_resets() {
+            return Ok(());
+        }
+        let members = broker.call(&GetConsumerConnections { group: &self.group }).await;
+        let Some(members) = members.map(Some).or_else(AdminError::unless_answered)? else { return Ok(()) };
+        let count = members.member_ids().len();
+        if count > 1
+            && members.message_model == "BROADCASTING"
+            && members.subscription_table.contains_key(&self.topic)
+        {
+            return Err(AdminError::InvalidReset(format!(
+                "broker {} would tell only one of the {count} broadcasting members; stop them, and change the \
+                 offsets that each stores",
+                Excerpt::name(&broker.name)
+            )));
+        }
+        Ok(())
     }
 
     /// Extends `ranges` to offset 0 if the reset is to include a compacted topic's oldest messages. Returns
@@ -354,20 +401,17 @@ impl Reset {
     ) -> Result<BTreeSet<MessageQueue>, AdminError> {
         let expired = ranges.iter().filter(|range| range.offsets.start > 0);
         let expired = BTreeSet::from_iter(expired.map(|range| range.queue.clone()));
-        if !matches!(self.to, ResetPoint::Earliest | ResetPoint::EarliestCompacted) || expired.is_empty() {
+        if self.to != ResetPoint::Earliest || expired.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let is_compacted = broker.queue(&self.topic, 0).is_compacted().await;
-        if self.to == ResetPoint::Earliest {
-            // Going further back would harm a POP group, and a stopped group does not show its kind. The
-            // settings only serve the warning here, so a broker that withholds them still allows the reset.
-            if let Ok(true) = is_compacted {
-                self.warn_of_compacted(broker);
+        match broker.queue(&self.topic, 0).is_compacted().await {
+            Ok(true) => {}
+            // Apache's brokers tell the settings to every user who may list the offsets, unless they are too
+            // old for compaction.
+            Err(error) if !is_unserved(&error) || is_unanswered(&error) => {
+                return Err(broker.failure(error));
             }
-            return Ok(BTreeSet::new());
-        }
-        if !is_compacted.map_err(|error| broker.failure(error))? {
-            return Ok(BTreeSet::new());
+            _ => return Ok(BTreeSet::new()),
         }
         let members = broker.call(&GetConsumerConnections { group: &self.group }).await?;
         if !members.connection_set.is_empty() && members.subscription_table.contains_key(&self.topic) {
@@ -381,19 +425,6 @@ impl Reset {
         Ok(expired)
     }
 
-    fn warn_of_compacted(&self, broker: &BrokerCaller) {
-        let group = broker.admin.strip(&self.group);
-        let topic = broker.admin.strip(&self.topic);
-        if broker.admin.client.log.is_due(&format!("compacted reset {group} {topic}")) {
-            tracing::warn!(
-                event = "reset_skips_compacted", %group, %topic, broker = %Excerpt::name(&broker.name),
-                "this reset leaves out the messages of a compacted topic that have left the broker's main log: \
-                 to include them in a group that does not use POP, stop its members and add --compacted, or \
-                 use ResetPoint::EarliestCompacted"
-            );
-        }
-    }
-
     async fn plan_queue(
         &self,
         broker: &BrokerCaller,
@@ -401,7 +432,7 @@ impl Reset {
     ) -> Result<QueueReset, AdminError> {
         let queue_id = queue.id().cast_signed();
         let to = match self.to {
-            ResetPoint::Earliest | ResetPoint::EarliestCompacted => offsets.start,
+            ResetPoint::Earliest => offsets.start,
             ResetPoint::Latest => offsets.end,
             ResetPoint::Offset { offset, .. } if (offsets.start..=offsets.end).contains(&offset) => offset,
             ResetPoint::Offset { offset, .. } => {
@@ -469,7 +500,7 @@ impl Reset {
 
     fn timestamp(&self) -> i64 {
         match self.to {
-            ResetPoint::Earliest | ResetPoint::EarliestCompacted => 0,
+            ResetPoint::Earliest => 0,
             // An old broker ignores the request's queue. With this timestamp it sends every queue's committed
             // offset, since none is later.
             ResetPoint::Latest | ResetPoint::Offset { .. } => RequestReset::LATEST,

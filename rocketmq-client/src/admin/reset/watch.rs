@@ -34,6 +34,14 @@ struct WatchedQueue<'a> {
     reset: &'a QueueReset,
     /// The highest offset of its owners before the reset, or else the committed one, or -1.
     old: i64,
+    is_by_time: bool,
+}
+
+impl WatchedQueue<'_> {
+    fn evidence(&self, before: Option<Sample>) -> Evidence {
+        let evidence = Evidence::new(self.old, self.reset.to, before);
+        if self.is_by_time { evidence.by_time() } else { evidence }
+    }
 }
 
 #[derive(Default)]
@@ -57,7 +65,7 @@ impl WatchedMember {
 }
 
 impl<'a> Watch<'a> {
-    pub(super) fn new(topic: &'a str, resets: &'a [QueueReset], before: Reports) -> Self {
+    pub(super) fn new(topic: &'a str, resets: &'a [QueueReset], is_by_time: bool, before: Reports) -> Self {
         let owned = |info: &RunningInfo, name: &QueueName| Sample::of(info, name).filter(Sample::is_owned);
         let watched = |reset: &'a QueueReset| {
             let broker_name = reset.queue.broker().into();
@@ -65,13 +73,13 @@ impl<'a> Watch<'a> {
             let name = QueueName { broker_name, queue_id, topic: topic.into() };
             let samples = before.iter().filter_map(|(_, report)| owned(report.as_ref().ok()?, &name));
             let highest = samples.map(|sample| sample.offset).filter(|offset| *offset >= 0).max();
-            WatchedQueue { name, reset, old: highest.or(reset.from).unwrap_or(-1) }
+            WatchedQueue { name, reset, old: highest.or(reset.from).unwrap_or(-1), is_by_time }
         };
         let queues: Vec<_> = resets.iter().map(watched).collect();
         let member = |report: Result<RunningInfo, _>| {
             let evidence = |(index, queue): (usize, &WatchedQueue<'_>)| {
                 let sample = owned(report.as_ref().ok()?, &queue.name)?;
-                Some((index, Evidence::new(queue.old, queue.reset.to, Some(sample))))
+                Some((index, queue.evidence(Some(sample))))
             };
             let queues = queues.iter().enumerate().filter_map(evidence).collect();
             WatchedMember { queues, is_subscribed: false, failure: report.err() }
@@ -116,7 +124,7 @@ impl<'a> Watch<'a> {
         for (index, queue) in self.queues.iter().enumerate() {
             let sample = Sample::of(&info, &queue.name);
             if sample.is_some_and(|it| it.is_owned()) {
-                member.queues.entry(index).or_insert_with(|| Evidence::new(queue.old, queue.reset.to, None));
+                member.queues.entry(index).or_insert_with(|| queue.evidence(None));
             }
             if let Some(evidence) = member.queues.get_mut(&index) {
                 evidence.observe(sample, self.stats.get(&queue.name).copied(), elapsed);

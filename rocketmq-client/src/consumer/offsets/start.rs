@@ -16,7 +16,6 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::Peer;
 use tokio::{
     sync::OnceCell,
     time::{Instant, sleep},
@@ -27,10 +26,7 @@ use super::{
     store::OffsetStore,
 };
 use crate::{
-    cluster::{
-        requests::{optional::optional_call, queue_offsets::QueueOffsets},
-        time_limit::MAX_SILENCE,
-    },
+    cluster::time_limit::MAX_SILENCE,
     consumer::status::monitor::{RouteHistory, TopicMonitor},
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetStage},
@@ -103,8 +99,6 @@ impl FirstOffset for MainLog {
 pub(crate) struct Prepared {
     /// The group's existing offsets that are above zero.
     pub(crate) used: Vec<(MessageQueue, i64)>,
-    /// The queues without an offset, which start at their first message.
-    pub(crate) unread: Vec<MessageQueue>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,55 +182,26 @@ impl GroupStart {
                     }
                 }
                 None if self.position() == QueuePosition::Latest => missing.push(queue),
-                None => prepared.unread.push(queue.clone()),
+                None => {}
             }
         }
         if !missing.is_empty() && self.decision().await? == Decision::New {
             // The other queues already have their start offset, or were added after the decision.
             missing.retain(|queue| self.unstored.lock().contains_key(queue));
         }
-        for unread in join_all(missing.into_iter().map(|queue| self.prepare_missing(queue))).await {
-            prepared.unread.extend(unread?);
-        }
+        join_all(missing.into_iter().map(|queue| self.prepare_missing(queue)))
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
         Ok(prepared)
     }
 
-    /// Returns `queue` if it starts at its first message.
-    async fn prepare_missing(&self, queue: &MessageQueue) -> Result<Option<MessageQueue>, OffsetError> {
+    async fn prepare_missing(&self, queue: &MessageQueue) -> Result<(), OffsetError> {
         let start = self.find(queue, self.start_time(), &MainLog).await?;
-        if start.is_stored {
-            return Ok(None);
+        if start.is_stored || !self.unstored.lock().contains_key(queue) {
+            return Ok(());
         }
-        if !self.unstored.lock().contains_key(queue) {
-            return Ok(Some(queue.clone()));
-        }
-        single(self.store.commit(vec![(queue.clone(), start.offset)]).await).map(|()| None)
-    }
-
-    /// Warns if a POP consumer's [`unread`](Prepared::unread) queues at `peer` are compacted, and their main
-    /// log has expired. Starting earlier would not help: the broker refuses their acks.
-    ///
-    /// The check runs in the background, so that it cannot delay the start.
-    pub(crate) fn warn_of_compacted(&self, peer: &Peer, unread: Vec<MessageQueue>) {
-        if unread.is_empty() {
-            return;
-        }
-        let (store, peer) = (Arc::clone(&self.store), peer.clone());
-        self.store.client.tasks.spawn(boxed(async move {
-            let OffsetStore { client, group, offsets, .. } = &*store;
-            let mut firsts = offsets.earliest(unread).await.into_iter();
-            let Some((queue, Ok(offset))) = firsts.find(|(_, first)| matches!(first, Ok(1..))) else {
-                return;
-            };
-            let topic = client.routes.namespace().qualify(queue.topic());
-            let at = QueueOffsets::of(&client.transport, &client.log, &peer, &queue, &topic, optional_call());
-            if let Ok(true) = at.is_compacted().await {
-                tracing::warn!(
-                    event = "pop_skips_compacted", %group, %queue, offset,
-                    "POP skips the messages of a compacted topic that have left the broker's main log"
-                );
-            }
-        }));
+        single(self.store.commit(vec![(queue.clone(), start.offset)]).await)
     }
 
     /// Whether a broker that withholds its offsets may start the group at the ends of its queues. False if

@@ -5,6 +5,7 @@
 //! queue that is added later, or whose broker is reached late. So the consumer stores the start of a new
 //! group itself, and its requests ask for the earliest message.
 
+mod compacted;
 mod past_end;
 mod pulled;
 
@@ -184,7 +185,11 @@ impl BrokerStarts {
         let position = match self.group.prepare(queues).await {
             Ok(prepared) => {
                 self.check_ends(peer, broker, prepared.used).await.map_err(failed)?;
-                self.group.warn_of_compacted(peer, prepared.unread);
+                if let Some(error) =
+                    compacted::refusal(&self.group.store, peer, &queues).await.map_err(failed)?
+                {
+                    return Err(error);
+                }
                 StartPosition::Earliest
             }
             Err(error) if is_withheld(&error) => self.leave_to_broker(source, peer, &error).await?,

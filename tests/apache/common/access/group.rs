@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Client, Message, MessageFilter};
+use rocketmq_client::{
+    Client, Message, MessageFilter, QueuePosition, ResetCheckOptions, ResetPoint, ResetStatus, SendOptions,
+};
 use rocketmq_transport::test_support::LogSink;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     group::settings::next,
@@ -28,6 +30,39 @@ pub(super) async fn refused_locks(client: Client, group: &'static str) -> Vec<St
     assert!(report.left && report.committed > 0 && report.uncommitted == 0, "{report:?}");
     let refusals = log.lines().into_iter().filter(|line| line.fields.contains_key("lock_group"));
     refusals.map(|line| line.fields["error"].clone()).filter(|error| error.contains("permission")).collect()
+}
+
+/// The `member` may not read as `TOOLS_CONSUMER`, so it resumes at the message that is nearest to the time.
+pub(super) async fn assert_reset_by_time_is_followed(root: &Client, member: &Client) {
+    let producer = root.producer("shop").timeout(BUDGET).build().expect("the settings are valid");
+    let member = member.group_consumer("timed").subscribe("open", MessageFilter::tags(["timed"]));
+    let member = member.start(QueuePosition::Earliest).build().expect("the settings are valid");
+    let (mut options, mut times) = (SendOptions::default(), Vec::new());
+    for _ in 0..2 {
+        let sent = producer.send_with(Message::new("open", "body").with_tag("timed"), options.clone()).await;
+        options.queue = Some(sent.expect("a running broker").queue().clone());
+        let delivery = next(&member).await;
+        times.push(delivery.stored_at());
+        delivery.ack();
+        sleep(Duration::from_millis(50)).await;
+    }
+    let consume = async {
+        while let Ok(delivery) = member.receive().await {
+            delivery.ack();
+        }
+    };
+    let (admin, mut options) = (root.admin().timeout(BUDGET), ResetCheckOptions::default());
+    options.wait = BUDGET;
+    let to = ResetPoint::Time(times[0] + Duration::from_millis(2));
+    let outcomes = tokio::select! {
+        () = consume => panic!("the member has failed"),
+        outcomes = admin.reset_and_check("timed", "open", to, &options) => outcomes.expect("a name server"),
+    };
+    for outcome in outcomes {
+        let members = outcome.result.expect("a running broker").members;
+        assert!(members.iter().all(|it| matches!(it.status, ResetStatus::Followed)), "{members:?}");
+    }
+    member.shutdown(BUDGET).await;
 }
 
 /// The text of the permanent error of a member that receives nothing.

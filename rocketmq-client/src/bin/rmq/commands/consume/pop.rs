@@ -67,8 +67,12 @@ impl MessageSource for PopSource {
     }
 
     fn advice(&self, error: &ReceiveError) -> &'static str {
-        let advises_pull = matches!(error, ReceiveError::Proxy { .. } | ReceiveError::Refused(_))
-            && error.to_string().contains("PullConsumer");
+        let advises_pull = match error {
+            ReceiveError::Proxy { .. } | ReceiveError::Refused(_) | ReceiveError::Compacted { .. } => {
+                error.to_string().contains("PullConsumer")
+            }
+            _ => false,
+        };
         if advises_pull { "; try --mode pull" } else { "" }
     }
 

@@ -198,11 +198,6 @@ pub(crate) struct ResetGroupArgs {
     #[arg(long, value_name = "TIME", required_unless_present = "offset", conflicts_with_all = ["queue", "offset"])]
     pub(crate) to: Option<OffsetPoint>,
 
-    /// With `--to earliest`, includes the messages of a compacted topic that have left the broker's main log.
-    /// Stop the members first. Not for POP groups, whose acks of those messages fail
-    #[arg(long, requires = "to", conflicts_with_all = ["queue", "offset"])]
-    pub(crate) compacted: bool,
-
     /// Resets only this queue, to --offset. If the topic spans several brokers, select one with --brokers
     #[arg(long, value_name = "N", requires = "offset")]
     pub(crate) queue: Option<u32>,

@@ -31,7 +31,6 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
     let ResetGroupArgs {
         topic,
         to,
-        compacted,
         queue,
         offset,
         wait,
@@ -42,8 +41,6 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
     let group = group.name;
     let brokers = brokers.selection();
     let to = match (to, queue.zip(offset)) {
-        (Some(OffsetPoint::Earliest), _) if compacted => ResetPoint::EarliestCompacted,
-        _ if compacted => return Err(CommandError::usage("--compacted needs --to earliest")),
         (Some(OffsetPoint::Earliest), _) => ResetPoint::Earliest,
         (Some(OffsetPoint::Latest), _) => ResetPoint::Latest,
         (Some(OffsetPoint::Time(time)), _) => ResetPoint::Time(time),
