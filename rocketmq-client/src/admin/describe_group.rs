@@ -18,7 +18,7 @@ use super::{
     },
     group_options::GroupOptions,
     handle::Admin,
-    outcome::BrokerCaller,
+    outcome::{BrokerCaller, BrokerOutcome, Target},
     topic_broker::TopicBroker,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     observe::load::ConsumerLoad,
     protocol::{
         admin::{
-            consumer_connections::{ConsumerConnections, GetConsumerConnections, MemberConnection},
+            consumer_connections::{GetConsumerConnections, MemberConnection},
             group_config::GetAllGroups,
             group_progress::{ConsumeStats, GetConsumeStats, GetTimeSpans, QueueStats},
             running_info::{GetRunningInfo, RunningInfo},
@@ -71,10 +71,11 @@ impl Admin {
         };
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.targets(&BrokerSelection::All, deadline).await?;
-        let mut brokers = self.fan_out(targets.clone(), deadline, |broker| reader.read(broker)).await;
+        let mut brokers = self.fan_out(targets.clone(), deadline, |broker| reader.read(broker, &[])).await;
         if brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.exists())) {
             return Err(AdminError::GroupNotFound(group.to_owned()));
         }
+        self.add_static_topics(&reader, &mut brokers, &targets).await;
         let members = reader.members.into_inner();
         let members: Vec<_> = members.values().filter_map(|member| member.get().cloned()).collect();
         let routes = reader.routes.into_inner();
@@ -102,6 +103,41 @@ impl Admin {
         let mut found = GroupDescription { members, brokers };
         self.add_stranded(group, &mut found, targets).await;
         Ok(found)
+    }
+
+    /// Reads those `brokers` again that own queues of one of the group's static topics, but have not listed it.
+    /// After a move, the group's offset stays at the former broker until the next commit.
+    async fn add_static_topics(
+        &self,
+        reader: &GroupReader,
+        brokers: &mut [BrokerOutcome<GroupAtBroker>],
+        targets: &[Target],
+    ) {
+        let mut unlisted = BTreeMap::<Arc<str>, Vec<String>>::new();
+        let routes = reader.routes.lock().clone();
+        for (topic, route) in &routes {
+            let name = self.strip(topic);
+            let owners = route.get().into_iter().flatten().flatten();
+            for owner in owners.filter(|it| it.static_queues.as_ref().is_some_and(|ids| !ids.is_empty())) {
+                let found = brokers
+                    .iter()
+                    .find(|it| *it.broker == *owner.name)
+                    .and_then(|it| it.result.as_ref().ok());
+                if found.is_some_and(|found| found.queues.iter().all(|it| it.queue.topic() != name)) {
+                    unlisted.entry(owner.name.as_str().into()).or_default().push(topic.clone());
+                }
+            }
+        }
+        let targets = targets.iter().filter(|target| unlisted.contains_key(&target.name)).cloned().collect();
+        let read = |broker: BrokerCaller| {
+            let topics = &unlisted[&broker.name];
+            reader.read(broker, topics)
+        };
+        for outcome in self.fan_out(targets, RequestDeadline::after(self.timeout), read).await {
+            if let Some(known) = brokers.iter_mut().find(|it| it.broker == outcome.broker) {
+                *known = outcome;
+            }
+        }
     }
 
     fn subscription(&self, data: &SubscriptionData) -> GroupSubscription {
@@ -150,14 +186,15 @@ fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
 }
 
 impl GroupReader {
-    async fn read(&self, broker: BrokerCaller) -> Result<GroupAtBroker, AdminError> {
+    /// Includes the `topics`, whose names have the namespace, even if the broker does not list them.
+    async fn read(&self, broker: BrokerCaller, topics: &[String]) -> Result<GroupAtBroker, AdminError> {
         let group = &*self.group;
         let connections = broker.call(&GetConsumerConnections { group }).await?;
         let members = join_all(connections.connection_set.iter().map(|member| self.ask(&broker, member)));
         // List all groups, because requesting one group's settings would create the group.
         let (groups, queues, dead_letters, _) = tokio::join!(
             broker.call(&GetAllGroups),
-            self.queues(&broker, &connections),
+            self.queues(&broker, connections.subscription_table.keys().chain(topics).collect()),
             broker.count_dead_letters(group),
             members
         );
@@ -195,18 +232,17 @@ impl GroupReader {
         cell(&self.members, id).get_or_init(describe).await;
     }
 
-    /// The progress in each queue, and the messages per second.
+    /// The progress in each queue of `topics` and of those with offsets, and the messages per second.
     async fn queues(
         &self,
         broker: &BrokerCaller,
-        connections: &ConsumerConnections,
+        mut topics: BTreeSet<&String>,
     ) -> Result<(Vec<GroupQueue>, f64), AdminError> {
         let group = &*self.group;
         let ConsumeStats { offset_table: QueueMap(stats), consume_tps } =
             broker.consume_stats(group, None).await?;
         let listed: BTreeSet<_> = stats.keys().map(|queue| &queue.topic).collect();
-        let topics: BTreeSet<_> =
-            listed.iter().copied().chain(connections.subscription_table.keys()).collect();
+        topics.extend(&listed);
         let entries = broker.try_all(topics.iter().map(|topic| self.entry(broker, topic)).collect()).await?;
         let entries = BTreeMap::from_iter(topics.into_iter().zip(entries));
         // The statistics of a static topic describe physical queues, which have other ids and offsets.

@@ -118,13 +118,15 @@ impl BrokerCaller {
             page.fill(self.decode(body.clone()).map(|message| Ok(message?.located(queue, delta))));
         }
         if page.messages.is_empty() && offset < page.offsets.end {
+            // A replica does not move the next offset past expired messages.
+            let next_offset = response.next_offset.max(page.offsets.start);
             // If the group has a pending reset, the returned offset is unrelated to this request.
-            if response.next_offset <= offset || status == PullStatus::OffsetReset {
+            if next_offset <= offset || status == PullStatus::OffsetReset {
                 return Err(
                     self.unreadable(format!("it has no message, though the queue has offset {offset}"))
                 );
             }
-            page.next_offset = response.next_offset;
+            page.next_offset = next_offset;
         }
         Ok(page)
     }

@@ -15,7 +15,7 @@ use crate::{
     support::{
         consumer_cases::{Case, Kind, for_all},
         rmq,
-        setup::{BUDGET, RESTART, client, cluster_of, serving_consumers},
+        setup::{BUDGET, RESTART, UPDATE_BROKER_CONFIG, client, cluster_of, serving_consumers},
     },
 };
 
@@ -51,6 +51,9 @@ async fn a_compacted_topic_is_read_whole_after_the_main_log_has_expired() {
     let rewritten = Case::new(&cluster, "rewritten", Kind::Group);
     cluster.create_compacted_topic(&rewritten.name, 1).unwrap();
     send(&client, keyed(&rewritten.name, [0; 400])).await;
+    cluster.create_topic("shrunk-ordinary", 2).unwrap();
+    cluster.create_compacted_topic("shrunk-compacted", 2).unwrap();
+    send(&client, [keyed("shrunk-ordinary", 0..4), keyed("shrunk-compacted", 0..4)].concat()).await;
     cluster.create_topic("filler", 1).unwrap();
     let filler = Message::new("filler", Vec::from_iter((0..600_000).map(|_| fastrand::u8(..))));
     send(&client, vec![filler; 2]).await;
@@ -72,13 +75,17 @@ async fn a_compacted_topic_is_read_whole_after_the_main_log_has_expired() {
     drop(rmq::command());
     let log = LogSink::install();
     for_all(topics, async |(check, case, stored)| check.run(&cluster, &case, &stored).await).await;
-    for (event, field) in [("pop_skips_compacted", "queue"), ("reset_skips_compacted", "topic")] {
-        let warnings = log.with_event(event);
-        assert!(warnings.len() == 1 && warnings[0].fields[field].starts_with("compacted"), "{warnings:?}");
-    }
     let mut moves = log.with_event("position_changed");
     moves.retain(|it| !it.fields["cause"].contains("reset"));
     assert!(moves.is_empty(), "{moves:?}");
+    for (topic, read_queues) in [("shrunk-ordinary", 1), ("shrunk-compacted", 2)] {
+        let (_, text) = run_rmq(&cluster, &format!("topic create -t {topic} --update --queues 1")).await;
+        assert!(text.contains(&format!(" {read_queues}, write_queues 2 -> 1")), "{text}");
+    }
+    // A replica that acts for its master does not correct the offset of a pull.
+    cluster.request(0, UPDATE_BROKER_CONFIG, &[], "brokerRole=SLAVE\nslaveReadEnable=true").unwrap();
+    let (code, text) = run_rmq(&cluster, "message read -t ordinary-5-Pull").await;
+    assert!(code == Some(0) && text.contains("offset 50"), "{text}");
 }
 
 /// A way to read a topic from its earliest message.
@@ -101,6 +108,9 @@ impl Check {
             Self::Start(Kind::Group) => member.build().map(AnyConsumer::Group),
             Self::Start(Kind::Pull) => pull.start(QueuePosition::Earliest).build().map(AnyConsumer::Pull),
             Self::Start(Kind::Pop) => {
+                if name.starts_with("compacted") {
+                    assert_pop_is_refused(cluster, case).await;
+                }
                 let pop = client.pop_consumer(name, name).ack_timeout(BUDGET);
                 pop.start(StartPosition::Earliest).build().map(AnyConsumer::Pop)
             }
@@ -124,15 +134,28 @@ impl Check {
         if matches!(self, Self::Start(Kind::Group)) {
             // The broker cannot tell a running member of an offset before the main log.
             let (admin, brokers) = (client.admin().timeout(BUDGET), BrokerSelection::All);
-            let plan = async |to| {
-                admin.plan_reset(name, name, to, &brokers).await.expect("a running broker").remove(0).result
-            };
-            let whole = plan(ResetPoint::EarliestCompacted).await;
-            assert_eq!(whole.is_err(), name.starts_with("compacted"), "{whole:?}");
-            // The plain reset suits running members and POP groups, so it stays within the main log.
-            assert!(plan(ResetPoint::Earliest).await.expect("a plan")[0].to > 0);
+            let plan = admin.plan_reset(name, name, ResetPoint::Earliest, &brokers).await;
+            let plan = plan.expect("a running broker").remove(0).result;
+            assert_eq!(plan.is_err(), name.starts_with("compacted"), "{plan:?}");
         }
         consumer.shutdown(BUDGET).await;
+    }
+}
+
+/// A POP consumer fails for a new group, and after a reset to the earliest message. Follows its advice.
+async fn assert_pop_is_refused(cluster: &Cluster, case: &Case) {
+    let name = &*case.name;
+    for to in ["earliest", "2000-01-01"] {
+        let client = case.client();
+        let pop =
+            client.pop_consumer(name, name).start(StartPosition::Earliest).build().expect("valid settings");
+        let error = timeout(RESTART, pop.receive()).await.expect("an error in time").expect_err("compacted");
+        assert!(error.is_permanent() && error.to_string().contains("--to 2000-01-01"), "{error}");
+        drop(client.shutdown(BUDGET).await);
+        cluster.create_group(name).expect("a running broker");
+        let (code, text) =
+            run_rmq(cluster, &format!("group reset -g {name} -t {name} --to {to} --yes")).await;
+        assert_eq!(code, Some(0), "{text}");
     }
 }
 
@@ -143,7 +166,7 @@ async fn reset_to_earliest(cluster: &Cluster, client: &Client, case: &Case) {
     let earlier = admin.reset_offsets(name, name, ResetPoint::Latest, &BrokerSelection::All).await;
     earlier.expect("a running broker").remove(0).result.expect("a running broker");
     let (code, text) =
-        run_rmq(cluster, &format!("group reset -g {name} -t {name} --to earliest --compacted --yes")).await;
+        run_rmq(cluster, &format!("group reset -g {name} -t {name} --to earliest --yes")).await;
     assert_eq!(code, Some(0), "{text}");
 }
 

@@ -190,6 +190,45 @@ async fn rmq_reads_each_message_of_a_queue_that_has_moved_once() {
     assert_eq!((code, sent.iter().filter(|id| text.contains(*id)).count()), (Some(0), 10), "{text}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_group_keeps_its_lag_in_a_queue_that_has_moved() {
+    let cluster = pair().lock().await;
+    let case = one_queue(&cluster, "moved-lag", Kind::Group);
+    cluster.create_group(&case.name).unwrap();
+    case.send(5).await;
+    case.offsets().commit(&case.name, [(case.queues().await.remove(0), 2)]).await.into_complete().unwrap();
+    move_and_wait(&cluster, &case, 5).await;
+    wait_for_former_broker(&case).await;
+    case.send(3).await;
+    let group = case.client().admin().timeout(BUDGET).describe_group(&case.name).await.unwrap();
+    let queues = Vec::from_iter(group.queues().map(|it| (it.queue.broker(), it.committed, it.latest)));
+    assert_eq!(queues, [("broker-b", Some(2), 10_003)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_is_refused_once_a_queue_has_moved() {
+    let cluster = pair().lock().await;
+    let case = one_queue(&cluster, "moved-reset", Kind::Group);
+    cluster.create_group(&case.name).unwrap();
+    let reset = async |options: &str| {
+        let line = format!("group reset -g {0} -t {0} -n {1} --timeout 20s", case.name, cluster.namesrv());
+        rmq::words(&format!("{line} --yes {options}")).await
+    };
+    case.send(5).await;
+    assert_eq!(reset("--to latest --broker broker-a").await.0, Some(0));
+    assert_eq!(case.committed().await, [Some(5)]);
+    move_and_wait(&cluster, &case, 5).await;
+    wait_for_former_broker(&case).await;
+    case.send(3).await;
+    for options in
+        ["--to earliest --broker broker-b", "--queue 0 --offset 1 --broker broker-b", "--to latest"]
+    {
+        let (code, text) = reset(options).await;
+        assert!(code == Some(1) && text.contains("static topic"), "{options}: {text}");
+    }
+    assert_eq!(case.committed().await, [Some(5)]);
+}
+
 /// Creates a static topic whose only queue is at the first broker.
 fn one_queue(cluster: &Cluster, name: &str, kind: Kind) -> Case {
     let case = Case::new(cluster, name, kind);
@@ -208,6 +247,12 @@ fn member_of(case: &Case, file: Option<&Path>) -> AnyConsumer {
 async fn move_and_wait(cluster: &Cluster, case: &Case, stored: usize) {
     move_static_queue(cluster, &case.name, stored);
     until(async || case.queues().await.iter().map(MessageQueue::broker).eq(["broker-b"])).await;
+}
+
+/// A broker that has just started cannot ask a queue's former broker for a group's offset yet.
+async fn wait_for_former_broker(case: &Case) {
+    until(async || case.offsets().committed(&case.name, case.queues().await).await.into_complete().is_ok())
+        .await;
 }
 
 async fn until(is_reached: impl AsyncFn() -> bool) {
