@@ -8,6 +8,7 @@ mod access;
 mod broker;
 mod check;
 mod connect;
+mod delayed;
 mod group;
 mod name_servers;
 mod probe;

@@ -8,7 +8,7 @@ use rocketmq_transport::{Code, Command, Peer, Request, TransportErrorKind};
 use super::{
     access,
     check::{Check, Checklist},
-    connect,
+    connect, delayed,
     probe::Probe,
 };
 use crate::{
@@ -84,6 +84,9 @@ async fn run(
     match slow_statistics {
         Some(error) => list.skipped("disk", format_args!("the server's statistics are slow: {error}")),
         None => check_disk(list, &response, &settings),
+    }
+    if !server.is_replica && !server.is_proxy {
+        delayed::check(probe, list, &peer, &server.broker, version, settings.get("messageDelayLevel")).await;
     }
     if server.is_replica {
         check_replica_reads(list, &settings);

@@ -5,6 +5,8 @@ pub(crate) mod cluster_info;
 pub(crate) mod consume_directly;
 pub(crate) mod consumer_connections;
 pub(crate) mod create_topic;
+#[cfg(feature = "cli")]
+pub(crate) mod delayed;
 pub(crate) mod delete_topic;
 pub(crate) mod group_config;
 pub(crate) mod group_progress;

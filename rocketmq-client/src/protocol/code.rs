@@ -49,6 +49,12 @@ pub(crate) const NOTIFY_CONSUMER_IDS_CHANGED: Code = Code(40);
 pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
 /// Releases queue locks.
 pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
+/// Asks how far a broker has delivered the messages of each delay level.
+#[cfg(feature = "cli")]
+pub(crate) const GET_ALL_DELAY_OFFSET: Code = Code(45);
+/// Asks for the number of messages in a broker's timer.
+#[cfg(feature = "cli")]
+pub(crate) const GET_TIMER_METRICS: Code = Code(61);
 /// Checks whether the broker supports a filter.
 pub(crate) const CHECK_CLIENT_CONFIG: Code = Code(46);
 /// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.

@@ -202,7 +202,11 @@ async fn routes_versions_settings_and_disks_are_checked() {
         ((4, 6), 513, "", "0.91", &["disk-full"]),
     ] {
         let info = json!({"table": {"commitLogDiskRatio": disk}}).to_string();
-        let broker = canned(version, [(26, format!("password={SECRET}\n{setting}\n")), (28, info)]).await;
+        let broker = canned(
+            version,
+            [(26, format!("password={SECRET}\n{setting}\n")), (28, info), (45, String::new())],
+        )
+        .await;
         let namesrv = name_server("a", broker.local_addr(), queues).await;
         finds(&format!("{} -t t --pop", namesrv.local_addr()), expected).await;
     }
@@ -210,7 +214,9 @@ async fn routes_versions_settings_and_disks_are_checked() {
 
 #[tokio::test]
 async fn a_replica_that_serves_no_reads_gets_a_note() {
-    let server = async |setting: &str| canned(513, [(26, setting.into()), (28, String::new())]).await;
+    let server = async |setting: &str| {
+        canned(513, [(26, setting.into()), (28, String::new()), (45, String::new())]).await
+    };
     let master = server("slaveReadEnable=false").await;
     for (setting, notes) in [("slaveReadEnable=false", 1), ("slaveReadEnable=true", 0), ("brokerName=a", 0)] {
         let replica = server(setting).await;
@@ -263,7 +269,7 @@ async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
 
 #[tokio::test]
 async fn a_broker_that_has_no_statistics_yet_is_healthy() {
-    let broker = canned(407, [(26, "brokerName=a".into()), (28, String::new())]).await;
+    let broker = canned(407, [(26, "brokerName=a".into()), (28, String::new()), (45, String::new())]).await;
     let namesrv = name_server("a", broker.local_addr(), (4, 6)).await;
     let steps = finds(&namesrv.local_addr().to_string(), &[]).await;
     assert!(steps.iter().any(|step| step["step"] == "disk" && step["status"] == "skipped"), "{steps:?}");

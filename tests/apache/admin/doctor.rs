@@ -62,6 +62,31 @@ async fn a_producer_group_is_found_at_both_versions_while_it_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn delayed_messages_that_are_not_due_are_counted() {
+    for (cluster, delay) in [
+        (cluster_of_version_four(), "--delay-level 18"),
+        (cluster_for_consumers(), "--delay-level 18"),
+        (cluster_for_consumers(), "--delay 1h"),
+    ] {
+        cluster.create_topic("doctor-delayed", 1).unwrap();
+        let waiting = async || {
+            let report = Doctor::at(cluster.namesrv()).run("").await;
+            let detail = step(&report, "delayed")["detail"].as_str().unwrap().to_owned();
+            detail.split(' ').next().unwrap().parse::<u64>().expect(&detail)
+        };
+        // Other tests have delayed messages too, but far fewer.
+        let expected = waiting().await + 250..;
+        let line = format!("produce -t doctor-delayed --count 500 {delay} -n {}", cluster.namesrv());
+        assert_eq!(rmq::words(&format!("{line} --timeout 20s")).await.0, Some(0));
+        let began = Instant::now();
+        while !expected.contains(&waiting().await) {
+            assert!(began.elapsed() < PATIENCE, "{delay}: not {expected:?}");
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_proxy_is_healthy_and_lacks_pop() {
     let (cluster, proxy) = proxied();
     cluster.create_topic("doctor-proxied", 1).expect("a running broker");
