@@ -40,10 +40,11 @@ impl Cluster {
         self.producer.send(message).await.expect("it is stored");
     }
 
-    /// The command line of a consumer that begins with the first message.
+    /// The command line of a consumer that begins with the first message. It uses POP unless `args` has a mode.
     fn line(&self, args: &str) -> String {
         let namesrv = self.broker.namesrv();
-        format!("consume --namesrv {namesrv} --topic t --group g --from earliest {args}")
+        let mode = if args.contains("--mode") { "" } else { "--mode pop" };
+        format!("consume --namesrv {namesrv} --topic t --group g --from earliest {mode} {args}")
     }
 
     async fn consume(&self, args: &str) -> ProcessOutput {

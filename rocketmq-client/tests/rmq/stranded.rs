@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageFilter, MessageQueue};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::process::{PATIENCE, ProcessOutput, rmq};
 
@@ -128,4 +129,34 @@ async fn a_look_without_acks_never_pulls_as_the_group() {
     broker.set_faults(FaultSite::EveryBroker, [fault.parse().unwrap()]).unwrap();
     let ended = run(&broker, "consume -t %RETRY%g_t -g g_t --mode pull --ack none --from earliest", 1).await;
     assert!(ended.err.contains("use `rmq message read` for a retry topic"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn without_a_mode_only_a_group_with_a_pop_retry_topic_of_its_own_is_popped() {
+    let mut broker = EmbeddedBroker::builder();
+    for topic in ["t", "shop%t", "%RETRY%used_t", "%RETRY%other_t", "%RETRY%shop%used_shop%t"] {
+        broker = broker.topic(topic, 1);
+    }
+    let broker = broker.start().await.unwrap();
+    commit_in_retry_topic(&broker, "other_t").await;
+    run(&broker, "produce -t t --count 3", 0).await;
+    run(&broker, "produce -t shop%t --count 3", 0).await;
+    for (group, pops) in [("new", false), ("used", true), ("other", false), ("used --namespace shop", true)] {
+        let ended = run(&broker, &format!("consume -t t -g {group} --count 1"), 0).await;
+        assert_eq!(ended.err.contains("returned to the brokers"), pops, "{group}: {ended:?}");
+    }
+}
+
+/// The embedded broker cannot ask a member how it reads.
+#[tokio::test]
+async fn without_a_mode_the_command_refuses_beside_a_consumer_of_unknown_kind() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    run(&broker, "produce -t t", 0).await;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+    let other = client.pull_consumer("g", "t").build().unwrap();
+    other.start().await.unwrap();
+    let is_listed = async { while !run(&broker, "group list --output json", 0).await.out.contains('@') {} };
+    timeout(PATIENCE, is_listed).await.unwrap();
+    let ended = run(&broker, "consume -t t -g g --count 1", 2).await;
+    assert!(ended.err.contains("another consumer of this group is running"), "{ended:?}");
 }

@@ -92,6 +92,6 @@ async fn messages_received_in_advance_count_as_returned() {
     let topic = format!("--namesrv {} --topic t", broker.namesrv());
     // As many as the first request asks for. The program may end before it makes a second one.
     assert_ended(&rmq(&format!("produce {topic} --count 3")).await, 0, "");
-    let ended = rmq(&format!("consume {topic} --group g --from earliest --count 1")).await;
+    let ended = rmq(&format!("consume {topic} --group g --mode pop --count 1")).await;
     assert_ended(&ended, 0, "messages written: 1, acked: 1, returned to the brokers: 2");
 }

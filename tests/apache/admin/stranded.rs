@@ -2,13 +2,17 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rocketmq_client::{GroupConsumer, MessageFilter, QueuePosition};
+use rocketmq_client::{GroupConsumer, MessageFilter, MessageQueue, QueuePosition};
 use rocketmq_tests::apache::Cluster;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{
-    rmq,
-    setup::{BUDGET, RESTART, client, cluster_for_consumers},
+use crate::{
+    group::java_member::wait_for_member,
+    support::{
+        consumer_cases::{Kind, cases},
+        rmq,
+        setup::{BUDGET, RESTART, client, cluster_for_consumers, cluster_of_version_four, pair},
+    },
 };
 
 #[tokio::test]
@@ -38,6 +42,44 @@ async fn a_look_at_a_backlog_is_refused_and_what_pop_has_taken_is_recovered() {
         delivery.ack();
     }
     second.shutdown(BUDGET).await;
+}
+
+#[tokio::test]
+async fn a_look_at_one_message_leaves_the_others_to_the_next_member() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let name = "stranded-by-a-look";
+        cluster.create_topic(name, 1).unwrap();
+        run(cluster, &format!("produce -t {name} --count 20"), 0).await;
+        run(cluster, &format!("consume -t {name} -g {name} --count 1 --idle-timeout 1m"), 0).await;
+        let committed = client(cluster).offsets().timeout(BUDGET);
+        let committed = committed.committed(name, [MessageQueue::new(name, "broker-a", 0)]).await;
+        assert_eq!(committed.into_complete().unwrap()[0].1, Some(1));
+    }
+}
+
+#[tokio::test]
+async fn without_a_mode_the_command_pops_beside_a_pop_consumer_and_refuses_beside_one_that_pulls() {
+    let cluster = cluster_for_consumers();
+    for case in cases(cluster, "stranded-beside", 1, &[Kind::Pop, Kind::Pull]) {
+        let other = case.started(case.consumer(&case.client())).await;
+        wait_for_member(cluster, &case.name);
+        let line = format!("consume -t {0} -g {0} --idle-timeout 1", case.name);
+        let (code, part) =
+            if case.kind == Kind::Pop { (0, "returned to the brokers") } else { (2, "--mode") };
+        assert!(run(cluster, &line, code).await.contains(part));
+        other.shutdown(BUDGET).await;
+    }
+}
+
+#[tokio::test]
+async fn without_a_mode_an_sql_filter_pulls_if_the_broker_can_and_otherwise_pops() {
+    let name = "stranded-sql";
+    for (cluster, pops) in [(cluster_for_consumers(), false), (&*pair().lock().await, true)] {
+        cluster.create_topic(name, 1).unwrap();
+        run(cluster, &format!("produce -t {name} --property size=3"), 0).await;
+        let text = run(cluster, &format!("consume -t {name} -g {name} --count 1 --sql size>2"), 0).await;
+        assert_eq!(text.contains("returned to the brokers"), pops, "{text}");
+    }
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ async fn assert_pop_is_refused(cluster: &Cluster, case: &Case) {
             client.pop_consumer(name, name).start(StartPosition::Earliest).build().expect("valid settings");
         let error = timeout(RESTART, pop.receive()).await.expect("an error in time").expect_err("compacted");
         assert!(error.is_permanent() && error.to_string().contains("--to 2000-01-01"), "{error}");
-        drop(client.shutdown(BUDGET).await);
+        client.shutdown(BUDGET).await;
         cluster.create_group(name).expect("a running broker");
         let (code, text) =
             run_rmq(cluster, &format!("group reset -g {name} -t {name} --to {to} --yes")).await;

@@ -21,10 +21,7 @@ mod topic;
 
 use std::{any::TypeId, process::ExitCode};
 
-use clap::{
-    Arg, ArgAction, ArgMatches, Command, CommandFactory as _, FromArgMatches as _, Parser,
-    parser::ValueSource,
-};
+use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory as _, Parser};
 use rocketmq_transport::Excerpt;
 
 use self::{
@@ -66,16 +63,6 @@ pub(crate) struct Cli {
 
     #[command(subcommand)]
     pub(crate) command: Subcommand,
-}
-
-impl Cli {
-    pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut cli = Self::from_arg_matches(matches)?;
-        if let (Subcommand::Consume(args), Some((_, matches))) = (&mut cli.command, matches.subcommand()) {
-            args.is_mode_explicit = matches.value_source("mode") == Some(ValueSource::CommandLine);
-        }
-        Ok(cli)
-    }
 }
 
 /// The definition of [`Cli`], in which choices ignore case and times may begin with a minus.
@@ -129,6 +116,9 @@ pub(crate) enum Subcommand {
     /// with code 130; those messages are then redelivered a minute after they were received. A failing broker
     /// causes a warning on standard error and is retried. If the topic's route is unavailable, the command
     /// gives up after 10 seconds.
+    ///
+    /// The group will not receive the printed messages again. To look at messages, or to tail a topic, use `rmq
+    /// message read` or `rmq message read --follow`.
     ///
     /// In group mode, --filter applies to all topics. --idle-timeout covers only this member's queues, and
     /// the command fails if another member still holds the lock on one of them.

@@ -14,7 +14,10 @@ mod signals;
 
 use std::{env, process::ExitCode};
 
-use clap::error::{ContextKind, ContextValue};
+use clap::{
+    FromArgMatches as _,
+    error::{ContextKind, ContextValue},
+};
 use rocketmq_transport::Excerpt;
 
 use crate::{
@@ -49,7 +52,7 @@ fn parse() -> Cli {
         error.exit()
     });
     commands::time_notes(&matches).iter().for_each(|note| stderr::print(note));
-    Cli::from_matches(&matches).unwrap_or_else(|error| error.exit())
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
 fn run(cli: Cli) -> Result<ExitCode, CommandError> {

@@ -36,7 +36,8 @@ use crate::{
 };
 
 /// Receives messages and writes each to standard output.
-pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
+pub(crate) async fn run(mut args: ConsumeArgs) -> Result<ExitCode, CommandError> {
+    args.mode = args.requested_mode.unwrap_or(if args.report_acks { ModeArg::Pop } else { ModeArg::Pull });
     if let Some(reason) = args.conflict() {
         return Err(CommandError::usage(reason));
     }
@@ -44,24 +45,44 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
         stderr::print("warning: --filter takes tags that are separated by ||; for an expression use --sql");
     }
     let interrupt = signals::interrupts()?;
-    let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     let client = &client(&args.connect)?;
-    interrupt.run_until_cancelled(members::check(client, &args)).await.transpose()?;
+    // The consumer is built afterwards, so the check still sees the group unchanged.
+    if interrupt.run_until_cancelled(history::needs_pop(client, &args)).await.transpose()? == Some(true) {
+        args.mode = ModeArg::Pop;
+    }
+    match in_mode(client, &args, &interrupt).await {
+        // Brokers filter by SQL for POP even without this setting.
+        Err(CommandError::Failed(reason))
+            if (args.requested_mode, args.mode) == (None, ModeArg::Pull)
+                && reason.contains("enablePropertyFilter") =>
+        {
+            stderr::print("note: using --mode pop, because --sql needs enablePropertyFilter=true otherwise");
+            args.mode = ModeArg::Pop;
+            in_mode(client, &args, &interrupt).await
+        }
+        ended => ended,
+    }
+}
+
+async fn in_mode(
+    client: &Client,
+    args: &ConsumeArgs,
+    interrupt: &CancellationToken,
+) -> Result<ExitCode, CommandError> {
+    interrupt.run_until_cancelled(members::check(client, args)).await.transpose()?;
+    let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     match args.mode {
-        ModeArg::Pop => consume(PopSource::new(client, &args, ack_writer)?, client, &args, &interrupt).await,
-        ModeArg::Pull => consume(PullSource::new(client, &args)?, client, &args, &interrupt).await,
-        ModeArg::Group => consume(GroupSource::new(client, &args)?, client, &args, &interrupt).await,
+        ModeArg::Pop => consume(PopSource::new(client, args, ack_writer)?, args, interrupt).await,
+        ModeArg::Pull => consume(PullSource::new(client, args)?, args, interrupt).await,
+        ModeArg::Group => consume(GroupSource::new(client, args)?, args, interrupt).await,
     }
 }
 
 async fn consume(
     source: impl MessageSource,
-    client: &Client,
     args: &ConsumeArgs,
     interrupt: &CancellationToken,
 ) -> Result<ExitCode, CommandError> {
-    // The consumer does not start until the first receive, so the check still sees the group unchanged.
-    interrupt.run_until_cancelled(history::check(client, args)).await.transpose()?;
     let format = LineFormat { output: args.output, body: args.body };
     let mut run =
         ConsumeRun { source, format, count: args.count, idle_timeout: args.idle_timeout(), written: 0 };

@@ -43,14 +43,15 @@ pub(crate) struct ConsumeArgs {
     /// group: the queues are divided among the members, as with Java's push consumer. All members must use
     /// the same topics and filter.
     ///
-    /// If this option is omitted, rmq refuses a group that is known to use pull or group consumers, because
-    /// POP would take messages away from them.
-    #[arg(long, value_enum, default_value_t = ModeArg::Pop)]
-    pub(crate) mode: ModeArg,
+    /// If this option is omitted, rmq uses pop if the group has a running POP consumer or a POP retry topic, or
+    /// if another option needs it, and otherwise pull. It refuses a group whose members divide the queues, or
+    /// in which another consumer runs that does not use POP.
+    #[arg(long = "mode", value_enum, value_name = "MODE")]
+    pub(crate) requested_mode: Option<ModeArg>,
 
-    /// Whether the command line contains `--mode`.
-    #[arg(skip)]
-    pub(crate) is_mode_explicit: bool,
+    /// The mode of this run: the requested one, or else the one that suits the group.
+    #[arg(skip = ModeArg::Pull)]
+    pub(crate) mode: ModeArg,
 
     /// In group mode, locks the queues and prints each queue's messages in order, like Java's orderly
     /// listener
@@ -78,7 +79,8 @@ pub(crate) struct ConsumeArgs {
     pub(crate) filter: Option<String>,
 
     /// Receives only messages whose properties match this SQL92 expression, such as "colour = 'red' AND
-    /// weight > 5.0". In group and pull mode, the brokers must have enablePropertyFilter=true
+    /// weight > 5.0". In group and pull mode, the brokers must have enablePropertyFilter=true. If they do
+    /// not and --mode is omitted, rmq uses pop
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
     pub(crate) sql: Option<String>,
 

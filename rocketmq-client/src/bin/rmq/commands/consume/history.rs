@@ -2,34 +2,67 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Client, MessageQueue, cli_bridge::fill_all};
+use rocketmq_client::{
+    Client, MessageQueue,
+    cli_bridge::{MemberKind, fill_all, member_kinds, pop_retry_topics},
+};
 use rocketmq_transport::Excerpt;
 use tokio::time::timeout;
 
 use super::args::ConsumeArgs;
 use crate::{error::CommandError, input::time::OffsetPoint, output::stderr};
 
-/// Refuses to default to POP for a group that pulls, and notes the topics for which `--from` has no effect.
+/// Whether a run without `--mode` should use POP, like the group's other consumers. Fails if only the user can
+/// choose the mode. Also notes the topics for which `--from` has no effect.
 ///
 /// An unreachable server does not stop the run here: the consumer will report it and keep retrying.
-pub(super) async fn check(client: &Client, args: &ConsumeArgs) -> Result<(), CommandError> {
-    let would_strand = async { !args.is_mode_explicit && is_known_to_pull(client, args).await };
-    let (would_strand, _) = tokio::join!(would_strand, timeout(2 * TIMEOUT, note_used_topics(client, args)));
-    if would_strand {
-        return Err(CommandError::usage(with_commands(PULLS, &args.topics[0], args)));
-    }
-    Ok(())
+pub(super) async fn needs_pop(client: &Client, args: &ConsumeArgs) -> Result<bool, CommandError> {
+    let pops =
+        async { if args.requested_mode.is_some() { Ok(false) } else { group_pops(client, args).await } };
+    let (pops, _) = tokio::join!(pops, timeout(2 * TIMEOUT, note_used_topics(client, args)));
+    pops.map_err(|reason| {
+        CommandError::usage(with_commands(&format!("{reason}. {CHOOSE}"), &args.topics[0], args))
+    })
 }
 
-async fn is_known_to_pull(client: &Client, args: &ConsumeArgs) -> bool {
+/// Whether the group uses POP. The error says why no mode is safe by default.
+async fn group_pops(client: &Client, args: &ConsumeArgs) -> Result<bool, &'static str> {
     let admin = client.admin().timeout(TIMEOUT);
+    let (group, topic) = (&*args.group, &*args.topics[0]);
     // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
     // ordinary consumer permissions suffice to read them.
-    let retry_topic = format!("%RETRY%{}", args.group);
-    let (retry_offsets, described) =
-        tokio::join!(committed(client, &args.group, &retry_topic), admin.describe_group(&args.group));
-    // POP consumers own no queues.
-    !retry_offsets.is_empty() || described.is_ok_and(|group| group.queues().any(|it| !it.owners.is_empty()))
+    let retry_topic = format!("%RETRY%{group}");
+    let [first, second] = pop_retry_topics(&admin, group, topic);
+    let (running, retry_offsets, has_first, has_second) = tokio::join!(
+        member_kinds(&admin, group, topic),
+        committed(client, group, &retry_topic),
+        is_retry_topic_of(client, group, &first),
+        is_retry_topic_of(client, group, &second)
+    );
+    if running.contains(&MemberKind::Pulls) {
+        Err("another consumer of this group is running, and does not use POP")
+    } else if running.contains(&MemberKind::Pops) {
+        Ok(true)
+    } else if !retry_offsets.is_empty() {
+        Err(
+            "this group has been used by members that divide the queues, whose retries only --mode group reads",
+        )
+    } else if has_first || has_second {
+        Ok(true)
+    } else if running.contains(&MemberKind::Unknown) {
+        Err("another consumer of this group is running, and it is unknown whether it uses POP")
+    } else {
+        Ok(false)
+    }
+}
+
+/// Whether POP's retry `topic` exists for `group`. `%RETRY%billing_orders` may instead belong to a group
+/// `billing_orders`.
+async fn is_retry_topic_of(client: &Client, group: &str, topic: &str) -> bool {
+    let namesake = topic.trim_start_matches("%RETRY%");
+    client.admin().timeout(TIMEOUT).route(topic).await.is_ok()
+        && (!committed(client, group, topic).await.is_empty()
+            || committed(client, namesake, topic).await.is_empty())
 }
 
 async fn note_used_topics(client: &Client, args: &ConsumeArgs) {
@@ -61,10 +94,8 @@ fn with_commands(text: &str, topic: &str, args: &ConsumeArgs) -> String {
     args.connect.add_to_commands(&fill_all(text, &[("TOPIC", Some(topic)), ("GROUP", Some(&args.group))]))
 }
 
-const PULLS: &str = "this group has been used by consumers that pull. They would miss any message that the \
-                     default mode, POP, receives but does not ack. To look without consuming, use `rmq \
-                     message read --topic TOPIC`. To consume, choose --mode group or --mode pull, or --mode \
-                     pop if the group has switched to POP";
+const CHOOSE: &str = "To look without consuming, use `rmq message read --topic TOPIC`. To consume, choose the \
+                      mode of the group's consumers: --mode group, --mode pull or --mode pop";
 const CONTINUES: &str = "so it continues at its offsets and not at --from. \
     `rmq message read --topic TOPIC` prints earlier messages";
 /// The timeout of each step, equal to the default of the other commands.

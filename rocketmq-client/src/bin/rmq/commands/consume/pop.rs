@@ -67,13 +67,10 @@ impl MessageSource for PopSource {
     }
 
     fn advice(&self, error: &ReceiveError) -> &'static str {
-        let advises_pull = match error {
-            ReceiveError::Proxy { .. } | ReceiveError::Refused(_) | ReceiveError::Compacted { .. } => {
-                error.to_string().contains("PullConsumer")
-            }
-            _ => false,
-        };
-        if advises_pull { "; try --mode pull" } else { "" }
+        match error {
+            ReceiveError::Proxy { .. } | ReceiveError::Compacted { .. } => "; try --mode pull",
+            _ => "",
+        }
     }
 
     async fn add_written(&mut self, delivery: Delivery) {
