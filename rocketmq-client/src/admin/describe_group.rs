@@ -105,8 +105,8 @@ impl Admin {
         Ok(found)
     }
 
-    /// Reads those `brokers` again that own queues of one of the group's static topics, but have not listed it.
-    /// After a move, the group's offset stays at the former broker until the next commit.
+    /// Reads those `brokers` again that own queues of one of the group's static topics, but have not listed
+    /// it. After a move, the group's offset stays at the former broker until the next commit.
     async fn add_static_topics(
         &self,
         reader: &GroupReader,

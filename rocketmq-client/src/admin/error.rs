@@ -58,8 +58,8 @@ pub enum AdminError {
     #[error("consumer group not found: {0}")]
     GroupNotFound(String),
     /// A [reset of one queue](crate::ResetPoint::Offset) does not identify exactly one queue or its offset is
-    /// out of range, or a broker [cannot carry out the reset](crate::Admin::reset_offsets). Nothing was changed
-    /// at that broker.
+    /// out of range, or a broker [cannot carry out the reset](crate::Admin::reset_offsets). Nothing was
+    /// changed at that broker.
     #[error("the reset is not possible: {0}")]
     InvalidReset(String),
     /// A request to one broker has failed.

@@ -101,9 +101,9 @@ impl Admin {
         self.list_topics(true).await
     }
 
-    /// Like [`topic_listing`](Self::topic_listing), but omits the brokers' system topics, such as `TBW102` and
-    /// those that are named after a broker or a cluster. The retry topics and dead-letter queues of groups are
-    /// listed.
+    /// Like [`topic_listing`](Self::topic_listing), but omits the brokers' system topics, such as `TBW102`
+    /// and those that are named after a broker or a cluster. The retry topics and dead-letter queues of
+    /// groups are listed.
     ///
     /// # Errors
     ///

@@ -24,7 +24,8 @@ pub enum MemberKind {
     Unknown,
 }
 
-/// The kinds of the members of `group` at those brokers of `topic` that list them. Ends at the first that pulls.
+/// The kinds of the members of `group` at those brokers of `topic` that list them. Ends at the first that
+/// pulls.
 pub async fn member_kinds(admin: &Admin, group: &str, topic: &str) -> BTreeSet<MemberKind> {
     let group = &*admin.qualify(group);
     let deadline = RequestDeadline::after(admin.timeout);

@@ -111,9 +111,9 @@ impl Admin {
     /// cluster creates the topic if it is missing, with 4 queues for reading and writing unless `change` says
     /// otherwise.
     ///
-    /// If a queue that a lower count would remove still stores messages, only the number of queues for sending
-    /// is lowered at that broker, and consumers keep reading all queues. Repeat the call once those messages
-    /// have expired.
+    /// If a queue that a lower count would remove still stores messages, only the number of queues for
+    /// sending is lowered at that broker, and consumers keep reading all queues. Repeat the call once those
+    /// messages have expired.
     ///
     /// The update is not atomic: a concurrent change between its read and its write is lost. A name server
     /// can miss a change if the broker changes another topic at the same moment, so check

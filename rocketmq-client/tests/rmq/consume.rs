@@ -40,7 +40,8 @@ impl Cluster {
         self.producer.send(message).await.expect("it is stored");
     }
 
-    /// The command line of a consumer that begins with the first message. It uses POP unless `args` has a mode.
+    /// The command line of a consumer that begins with the first message. It uses POP unless `args` has a
+    /// mode.
     fn line(&self, args: &str) -> String {
         let namesrv = self.broker.namesrv();
         let mode = if args.contains("--mode") { "" } else { "--mode pop" };

@@ -88,8 +88,8 @@ impl Evidence {
         }
     }
 
-    /// For a reset to a time. An old broker names the nearest message, which may be the one before the target. A
-    /// member that may not read as the tools group cannot correct that.
+    /// For a reset to a time. An old broker names the nearest message, which may be the one before the
+    /// target. A member that may not read as the tools group cannot correct that.
     pub(super) const fn by_time(mut self) -> Self {
         self.lowest = self.to.saturating_sub(1);
         self

@@ -40,9 +40,9 @@ pub enum ResetPoint {
     ///
     /// In a compacted topic, that includes the messages that have left the broker's main log. If there may be
     /// any, stop the group's members first, because the broker cannot tell them of such an offset. The reset
-    /// fails with [`AdminError::InvalidReset`] if the broker lists any member. It does not list those behind a
-    /// proxy, whose commits undo the reset. A [`PopConsumer`](crate::PopConsumer) cannot continue there, and
-    /// fails with [`ReceiveError::Compacted`](crate::ReceiveError::Compacted).
+    /// fails with [`AdminError::InvalidReset`] if the broker lists any member. It does not list those behind
+    /// a proxy, whose commits undo the reset. A [`PopConsumer`](crate::PopConsumer) cannot continue there,
+    /// and fails with [`ReceiveError::Compacted`](crate::ReceiveError::Compacted).
     Earliest,
     /// After the last message.
     Latest,

@@ -117,8 +117,8 @@ pub(crate) enum Subcommand {
     /// causes a warning on standard error and is retried. If the topic's route is unavailable, the command
     /// gives up after 10 seconds.
     ///
-    /// The group will not receive the printed messages again. To look at messages, or to tail a topic, use `rmq
-    /// message read` or `rmq message read --follow`.
+    /// The group will not receive the printed messages again. To look at messages, or to tail a topic, use
+    /// `rmq message read` or `rmq message read --follow`.
     ///
     /// In group mode, --filter applies to all topics. --idle-timeout covers only this member's queues, and
     /// the command fails if another member still holds the lock on one of them.

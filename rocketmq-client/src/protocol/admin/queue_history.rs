@@ -44,7 +44,8 @@ pub(crate) struct QueueHistory {
 impl JsonBody for QueueHistory {}
 
 impl QueueHistory {
-    /// Whether the broker's physical queue `id` is the whole of the topic's queue `id`, with the same offsets.
+    /// Whether the broker's physical queue `id` is the whole of the topic's queue `id`, with the same
+    /// offsets.
     pub(crate) fn is_physical(&self, id: u32) -> bool {
         let parts = self.mapping_detail.hosted_queues.get(&id.into());
         matches!(parts.map(Vec::as_slice), Some([only])

@@ -1,7 +1,8 @@
 //! Keeps a POP consumer from starting before the main log of a compacted topic.
 //!
-//! Such a topic keeps messages after they have left the broker's main log, but the broker refuses POP's acks of
-//! them. A group without an offset would skip them, and one with an earlier offset could not get past them.
+//! Such a topic keeps messages after they have left the broker's main log, but the broker refuses POP's acks
+//! of them. A group without an offset would skip them, and one with an earlier offset could not get past
+//! them.
 
 use rocketmq_transport::Peer;
 

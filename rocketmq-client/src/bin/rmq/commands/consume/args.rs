@@ -43,9 +43,9 @@ pub(crate) struct ConsumeArgs {
     /// group: the queues are divided among the members, as with Java's push consumer. All members must use
     /// the same topics and filter.
     ///
-    /// If this option is omitted, rmq uses pop if the group has a running POP consumer or a POP retry topic, or
-    /// if another option needs it, and otherwise pull. It refuses a group whose members divide the queues, or
-    /// in which another consumer runs that does not use POP.
+    /// If this option is omitted, rmq uses pop if the group has a running POP consumer or a POP retry topic,
+    /// or if another option needs it, and otherwise pull. It refuses a group whose members divide the queues,
+    /// or in which another consumer runs that does not use POP.
     #[arg(long = "mode", value_enum, value_name = "MODE")]
     pub(crate) requested_mode: Option<ModeArg>,
 

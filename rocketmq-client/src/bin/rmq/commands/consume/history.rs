@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::args::ConsumeArgs;
 use crate::{error::CommandError, input::time::OffsetPoint, output::stderr};
 
-/// Whether a run without `--mode` should use POP, like the group's other consumers. Fails if only the user can
-/// choose the mode. Also notes the topics for which `--from` has no effect.
+/// Whether a run without `--mode` should use POP, like the group's other consumers. Fails if only the user
+/// can choose the mode. Also notes the topics for which `--from` has no effect.
 ///
 /// An unreachable server does not stop the run here: the consumer will report it and keep retrying.
 pub(super) async fn needs_pop(client: &Client, args: &ConsumeArgs) -> Result<bool, CommandError> {

@@ -21,12 +21,12 @@ pub(crate) enum GroupCommand {
     Create(CreateGroupArgs),
     /// Deletes the settings and offsets of a consumer group that has no members
     ///
-    /// Members behind a proxy are invisible, so the command also refuses a group that has received messages in
-    /// the last minute. The group's retry topics and dead letters are kept. --timeout applies separately to
-    /// planning and to deleting.
+    /// Members behind a proxy are invisible, so the command also refuses a group that has received messages
+    /// in the last minute. The group's retry topics and dead letters are kept. --timeout applies separately
+    /// to planning and to deleting.
     ///
-    /// Exit code: 0 deleted everywhere; 1 the group is in use, it failed on some brokers, or --yes is missing;
-    /// 2 invalid arguments.
+    /// Exit code: 0 deleted everywhere; 1 the group is in use, it failed on some brokers, or --yes is
+    /// missing; 2 invalid arguments.
     Delete(DeleteGroupArgs),
     /// Prints a consumer group's members, its bottleneck, and each queue's offset, lag and owner
     ///
@@ -179,8 +179,8 @@ pub(crate) struct ChangeGroupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteGroupArgs {
-    /// Deletes the group although it has received messages in the last minute. Use it only if you have stopped
-    /// all its consumers
+    /// Deletes the group although it has received messages in the last minute. Use it only if you have
+    /// stopped all its consumers
     #[arg(long)]
     pub(crate) force: bool,
 

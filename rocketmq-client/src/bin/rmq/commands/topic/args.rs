@@ -25,8 +25,8 @@ pub(crate) enum TopicCommand {
     Delete(DeleteTopicArgs),
     /// Prints a topic's settings at each of its brokers
     ///
-    /// TYPE is the message type, or - if the broker stores none that rmq knows. ORDERED is the order flag that
-    /// `mqadmin updateTopic -o` sets.
+    /// TYPE is the message type, or - if the broker stores none that rmq knows. ORDERED is the order flag
+    /// that `mqadmin updateTopic -o` sets.
     ///
     /// Exit code: 0 printed; 1 the topic does not exist, or a broker failed; 2 invalid arguments.
     Describe(DescribeTopicArgs),
@@ -69,8 +69,8 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_name = "N", default_value = DEFAULT_QUEUES, default_value_if("update", "true", None))]
     pub(crate) queues: Option<NonZeroU16>,
 
-    /// What clients may do with the topic. Brokers do not check it for sends, so running producers can send for
-    /// up to 30 s more. The default does not apply to --update
+    /// What clients may do with the topic. Brokers do not check it for sends, so running producers can send
+    /// for up to 30 s more. The default does not apply to --update
     #[arg(long, value_enum, default_value = "read-write", default_value_if("update", "true", None))]
     pub(crate) permission: Option<PermissionArg>,
 
