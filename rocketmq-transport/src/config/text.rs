@@ -2,10 +2,13 @@
 //! `rocketmq-client`, and not part of the stable API.
 
 use std::{
+    borrow::Cow,
     fs::File,
     io::{self, Read as _},
     path::Path,
 };
+
+use encoding_rs::UTF_8;
 
 /// `text` without the white space and byte order marks around it.
 pub fn trim(text: &str) -> &str {
@@ -58,18 +61,21 @@ pub fn without_http(address: &str) -> &str {
     }
 }
 
-/// Reads and [decodes](decode) a file of at most `max_mib` MiB.
+/// Reads a file of at most `max_mib` MiB.
 pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if File::open(path)?.take((max_mib << 20) + 1).read_to_end(&mut bytes)? as u64 > max_mib << 20 {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {max_mib} MiB")));
     }
-    decode(&bytes)
+    Ok(bytes)
 }
 
-/// Same as [`read`], for a file that must be valid text throughout.
+/// Same as [`read`], for a file that must be valid UTF-8, or UTF-16 with a byte order mark.
 pub fn read_string(path: &Path, max_mib: u64) -> io::Result<String> {
-    String::from_utf8(read(path, max_mib)?).map_err(|_| invalid("it is neither UTF-8 nor UTF-16"))
+    match UTF_8.decode(&read(path, max_mib)?) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(invalid("it is neither UTF-8 nor UTF-16")),
+    }
 }
 
 /// Reads a secret without the white space around it: `echo key > file` in `cmd` writes a blank after it.
@@ -82,18 +88,10 @@ pub fn read_secret(path: &Path) -> io::Result<String> {
     Ok(secret.to_owned())
 }
 
-/// Removes a byte order mark, and converts UTF-16 to UTF-8. Bytes without a mark are unchanged.
-pub fn decode(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(rest.to_vec()),
-    };
-    let (units, odd) = rest.as_chunks();
-    match String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))) {
-        Ok(text) if odd.is_empty() => Ok(text.into_bytes()),
-        _ => Err(invalid("it has the byte order mark of UTF-16, but is not valid UTF-16")),
-    }
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Invalid bytes become U+FFFD.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 fn invalid(reason: &str) -> io::Error {

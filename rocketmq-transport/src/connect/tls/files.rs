@@ -218,7 +218,7 @@ fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
     let pem = text::read(file, MAX_MIB)?;
     // Files without a last line break may have been concatenated.
     let pem =
-        String::from_utf8_lossy(&pem).replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
+        text::decode_lossy(&pem).replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(pem.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
 }
 

@@ -51,9 +51,7 @@ pub(super) async fn fetch(
         // The rest of the response is buffered.
         _ = connection => exchange.await,
     }?;
-    // A body that cannot be decoded is quoted as an invalid address.
-    let body = text::decode(&body).map_or(body, Bytes::from);
-    let peers = parse(&String::from_utf8_lossy(&body)).map_err(FetchError::Invalid)?;
+    let peers = parse(&text::decode_lossy(&body)).map_err(FetchError::Invalid)?;
     if peers.is_empty() { Err(FetchError::Empty) } else { Ok(peers) }
 }
 

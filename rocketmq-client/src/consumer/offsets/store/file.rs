@@ -78,9 +78,9 @@ impl OffsetFile {
             Err(TryLockError::WouldBlock) => return Err("another consumer is using it".into()),
             locked => locked?,
         }
-        let offsets = match text::read(&path, MAX_MIB) {
+        let offsets = match text::read_string(&path, MAX_MIB) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            text => decode(&text?, &group)?,
+            text => decode(text?.as_bytes(), &group)?,
         };
         let file = Self {
             path,
