@@ -8,6 +8,7 @@ pub mod wrap;
 
 pub use std::sync::MutexGuard;
 
+pub use crate::admin::member_kinds::{MemberKind, member_kinds, pop_retry_topics};
 pub use crate::consumer::members::visit::Visitor;
 use crate::{
     client::Client,
@@ -17,7 +18,6 @@ use crate::{
     protocol::consume::pull,
     runtime::sync,
 };
-pub use crate::admin::member_kinds::{MemberKind, member_kinds, pop_retry_topics};
 
 /// The remark with which a broker refuses to let another group pull a retry topic.
 pub const FOREIGN_RETRY_TOPIC: &str = pull::FOREIGN_RETRY_TOPIC;

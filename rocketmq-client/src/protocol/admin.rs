@@ -13,8 +13,8 @@ pub(crate) mod group_progress;
 #[cfg(feature = "cli")]
 pub(crate) mod producer_connections;
 pub(crate) mod query;
-pub(crate) mod reading;
 pub(crate) mod queue_history;
+pub(crate) mod reading;
 pub(crate) mod running_info;
 pub(crate) mod runtime_info;
 pub(crate) mod topic_config;

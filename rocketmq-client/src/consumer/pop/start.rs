@@ -182,7 +182,7 @@ impl BrokerStarts {
         let queues = self.queues(broker, peer);
         let Some(queue) = queues.first().cloned() else { return Ok(StartPosition::Earliest) };
         let failed = |error| position_error(broker, &queue, error);
-        let position = match self.group.prepare(queues).await {
+        let position = match self.group.prepare(queues.clone()).await {
             Ok(prepared) => {
                 self.check_ends(peer, broker, prepared.used).await.map_err(failed)?;
                 if let Some(error) =

@@ -18,7 +18,10 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     observe::load::SharedLoad,
     protocol::{
-        admin::{reading::Reading, running_info::{POPS, RunningInfo}},
+        admin::{
+            reading::Reading,
+            running_info::{POPS, RunningInfo},
+        },
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
