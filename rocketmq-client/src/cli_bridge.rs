@@ -1,6 +1,7 @@
 //! Internals that the library shares with `rmq`, which is compiled as a separate crate. Not part of the
 //! stable API.
 
+pub mod copies;
 pub mod decoding;
 pub mod json;
 pub mod table;
@@ -10,6 +11,7 @@ pub use std::sync::MutexGuard;
 
 pub use crate::admin::member_kinds::{MemberKind, member_kinds, pop_retry_topics};
 pub use crate::consumer::members::visit::Visitor;
+pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{
     client::Client,
     compatibility::Feature,

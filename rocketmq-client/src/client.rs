@@ -49,6 +49,11 @@ use crate::{
 pub struct Client(pub(crate) Arc<ClientCore>);
 
 impl Client {
+    #[cfg(feature = "cli")]
+    pub(crate) fn namespace(&self) -> &crate::message::namespace::Namespace {
+        self.0.routes.namespace()
+    }
+
     /// Returns a builder for a new client.
     pub fn builder() -> ClientBuilder {
         ClientBuilder(ClientSettings::default())

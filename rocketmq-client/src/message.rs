@@ -290,6 +290,11 @@ impl Message {
         self
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn with_body(self, body: Bytes) -> Self {
+        Self { body, ..self }
+    }
+
     /// Sets a property without validation, so the name may be a reserved one. The caller ensures that brokers
     /// can store the name and value.
     pub(crate) fn put_property(&mut self, name: String, value: String) {

@@ -27,6 +27,8 @@
 mod batch;
 mod builder;
 mod handle;
+#[cfg(feature = "cli")]
+pub(crate) mod ordered_sender;
 mod outcome;
 mod policy;
 mod recall;
@@ -256,9 +258,9 @@ impl Producer {
     /// stores either all of them, in one queue, or none.
     ///
     /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use
-    /// [`send_batches`](Self::send_batches) for more. All must have the same sharding key or none. No
-    /// message may have a delay, a priority, a lite topic or light message queues, because brokers would
-    /// ignore these. [`submit`](Self::submit) accepts such messages.
+    /// [`send_batches`](Self::send_batches) for more. All must have the same sharding key or none, unless
+    /// `options` sets the queue. No message may have a delay, a priority, a lite topic or light message
+    /// queues, because brokers would ignore these. [`submit`](Self::submit) accepts such messages.
     ///
     /// # Errors
     ///

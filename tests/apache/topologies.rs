@@ -5,6 +5,8 @@ mod failing;
 #[cfg(feature = "slow")]
 pub(crate) mod failover;
 mod incidents;
+#[cfg(feature = "slow")]
+mod migration;
 mod moved;
 mod pair;
 mod proxy;

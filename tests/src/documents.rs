@@ -36,6 +36,7 @@ documents! {
     GuideJobs = "docs/guide/jobs.md",
     GuideManyMessages = "docs/guide/many-messages.md",
     GuideMigration = "docs/guide/migration.md",
+    GuideMove = "docs/guide/move.md",
     GuideOffsets = "docs/guide/offsets.md",
     GuideOrder = "docs/guide/order.md",
     GuidePop = "docs/guide/pop.md",

@@ -353,7 +353,10 @@ impl<'p> Submission<'p> {
 }
 
 /// Looks up the route as a send does. The lookup gets a full `timeout`, separate from the message's.
-async fn look_up_route(producer: &ProducerState, message: &Message) -> Result<Arc<PublishRoute>, SendError> {
+pub(super) async fn look_up_route(
+    producer: &ProducerState,
+    message: &Message,
+) -> Result<Arc<PublishRoute>, SendError> {
     let spec = SendSpec::new(producer, message.clone(), SendOptions::default());
     let mut history = History::new(&spec);
     payload::check(&spec).map_err(|kind| history.fail(&spec, kind))?;

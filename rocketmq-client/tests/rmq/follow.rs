@@ -21,7 +21,7 @@ async fn it_prints_new_messages_once_and_creates_no_group() {
         run(&format!("produce -t t --body {body}")).await;
         assert_eq!(reader.event().await["body"], body);
     }
-    assert_eq!(reader.end().await, (Some(0), String::new()));
+    assert_eq!(reader.end().await, (Some(0), "read 3 messages: 3 from broker-0".into()));
     assert!(!run("group list").await.contains("broker-0"));
 
     // Nothing shows when it has found the end, so messages are sent until one is printed.

@@ -266,3 +266,12 @@ async fn dead_letters_are_counted_by_describe_and_the_doctor_with_a_command_that
     assert_eq!([&described, &described["brokers"][1]].map(|it| &it["dead_letters"]["count"]), [3, 2]);
     assert!(described["dead_letters"]["newest_age_ms"].as_u64().unwrap() < 600_000, "{described}");
 }
+
+#[tokio::test]
+async fn a_read_says_which_brokers_it_has_read() {
+    let broker = EmbeddedBroker::builder().brokers(3).topic("t", 1).start().await.unwrap();
+    let options = format!("-n {} -t t", broker.namesrv());
+    assert_eq!(rmq(&format!("produce {options} --count 2 --queue broker-1:0")).await.code, Some(0));
+    let ended = rmq(&format!("message read {options}")).await;
+    assert_eq!(ended.err, "read 2 messages: 0 from broker-0, 2 from broker-1, 0 from broker-2\n");
+}

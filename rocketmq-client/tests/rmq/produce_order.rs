@@ -21,24 +21,27 @@ async fn lines_for_one_queue_are_stored_in_order_although_the_broker_is_busy_onc
 }
 
 #[tokio::test]
-async fn a_failed_batch_is_reported_and_the_rest_follows_in_order() {
-    let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
-    broker
-        .set_faults(FaultSite::EveryBroker, ["code=310,skip=1,times=1,answer=2:busy".parse().unwrap()])
-        .unwrap();
-    // With this property, the messages that are submitted together need several batches.
-    let flags = format!("--count 300 --size 1 --property p={} --attempts 1 --output json", "x".repeat(2_000));
-    let ended = rmq(&format!("produce --namesrv {} -t t --sharding-key k {flags}", broker.namesrv())).await;
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    let lines = ended.out.lines().take(300).map(|line| serde_json::from_str(line).unwrap());
-    let lines: Vec<serde_json::Value> = lines.collect();
-    assert!(lines.iter().map(|line| line["seq"].as_u64().unwrap()).eq(0..300));
-    let stored = broker.stored("t");
-    let (failed, rest) = lines[1..].split_at(300 - stored.len());
-    assert!((1..64).contains(&failed.len()), "{}", failed.len());
-    assert!(failed.iter().all(|line| line.to_string().contains("RMQ-C08")));
-    for (line, message) in rest.iter().zip(&stored[1..]) {
-        assert!(line.to_string().contains(message.unique_key.as_deref().unwrap()), "{line}");
+async fn a_failed_batch_is_reported_and_nothing_follows_it() {
+    for target in ["--sharding-key k", "--queue broker-0:1"] {
+        let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
+        let busy = "code=310,skip=1,times=1,answer=2:busy".parse().unwrap();
+        broker.set_faults(FaultSite::EveryBroker, [busy]).unwrap();
+        // With this property, the messages need several batches.
+        let flags = format!("--count 300 --size 1 --property p={} --attempts 1", "x".repeat(2_000));
+        let ended =
+            rmq(&format!("produce -n {} -t t {target} {flags} --output json", broker.namesrv())).await;
+        assert!(ended.code == Some(1) && ended.err.contains("stopped to keep the order"), "{ended:?}");
+        let (lines, summary) = ended.events();
+        assert!(lines.iter().map(|line| line["seq"].as_u64().unwrap()).eq(0..lines.len() as u64));
+        assert_eq!(summary["not_started"], 300 - lines.len());
+        let stored = broker.stored("t");
+        let (succeeded, failed) = lines.split_at(stored.len());
+        assert!((1..64).contains(&failed.len()), "{}", failed.len());
+        assert!(failed.iter().all(|line| line["code_id"] == "RMQ-C08"));
+        for (line, message) in succeeded.iter().zip(&stored) {
+            assert_eq!(line["msg_id"].as_str(), message.unique_key.as_deref());
+            assert_eq!(line["queue_offset"], message.queue_offset);
+        }
     }
 }
 

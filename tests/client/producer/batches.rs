@@ -1,7 +1,7 @@
 //! Lists of messages that need several requests.
 
 use rocketmq_client::{
-    BatchLimits, EmbeddedBroker, Message, MessageError, Producer, SendErrorKind, SendOptions,
+    BatchLimits, EmbeddedBroker, Message, MessageError, MessageQueue, Producer, SendErrorKind, SendOptions,
 };
 use rocketmq_transport::{Certainty, test_support::steady_clock};
 
@@ -36,6 +36,23 @@ async fn each_request_has_a_receipt_for_its_part_of_the_list() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn sharding_keys_may_differ_only_if_the_queue_is_given() {
+    steady_clock();
+    let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.unwrap();
+    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build().unwrap();
+    let keyed = ["a", "b"].map(|key| Message::new("orders", key).with_sharding_key(key).unwrap());
+    let mixed = [&keyed[..], &messages(1)].concat();
+    let error = producer.send_batches(&mixed, limits(9), SendOptions::default()).await.unwrap_err();
+    assert!(error.to_string().contains("sharding key differs"), "{error}");
+    let options = SendOptions::default().with_queue(MessageQueue::new("orders", "broker-0", 3));
+    producer.send_batch(&mixed, options.clone()).await.unwrap();
+    assert!(producer.send_batches(&mixed, limits(9), options).await.unwrap()[0].result.is_ok());
+    let stored = broker.stored("orders");
+    let found = stored.iter().map(|it| (it.queue.id(), it.properties.get("__SHARDINGKEY").map(|key| &**key)));
+    assert_eq!(Vec::from_iter(found), [(3, Some("a")), (3, Some("b")), (3, None)].repeat(2));
 }
 
 #[tokio::test]

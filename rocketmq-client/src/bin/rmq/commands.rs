@@ -4,6 +4,7 @@ mod broker;
 mod cluster;
 mod completions;
 mod consume;
+mod copy;
 mod doctor;
 mod explain;
 mod group;
@@ -27,6 +28,7 @@ use rocketmq_transport::Excerpt;
 use self::{
     broker::BrokerArgs,
     consume::args::ConsumeArgs,
+    copy::args::CopyArgs,
     doctor::DoctorArgs,
     explain::ExplainArgs,
     group::args::GroupCommand,
@@ -126,6 +128,20 @@ pub(crate) enum Subcommand {
     /// Exit code: 0 success; 1 fewer messages than --count, a failed ack, a broker or route that was
     /// unavailable at the idle timeout or Ctrl-C, or another error; 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
+    /// Copies a topic to another cluster or topic, in order, and resumes where the last run ended
+    ///
+    /// It reads as the consumer group, and commits a message only after the target has stored it. After a
+    /// failure, Ctrl-C or a kill, run the same command again: it may repeat messages, but skips none. With
+    /// the group of a stopped service, it copies what that service has not consumed.
+    ///
+    /// Messages with the same sharding key keep their order, and so do a queue's messages without a key. A
+    /// copy has a new id, and the original's in the property ORIGINAL_MSG_ID.
+    ///
+    /// Start it while all brokers of both topics run, since a name server does not list a stopped broker.
+    ///
+    /// Exit code: 0 all copied, or --follow ended by Ctrl-C; 1 not all copied, or the group has retries that
+    /// still wait; 2 invalid arguments.
+    Copy(Box<CopyArgs>),
     /// Lists and resends the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
@@ -185,14 +201,16 @@ pub(crate) enum Subcommand {
     Offsets(OffsetsArgs),
     /// Sends messages and reports the outcome of each
     ///
-    /// With --sharding-key, up to 256 messages are sent as one batch and share its outcome, except with a
-    /// delay, --rate, --compress, --transaction or --oneway. A message reported as Unknown may be stored
-    /// after later messages.
+    /// Messages have an order with --sharding-key or --queue, and so do lines of JSON that name a sharding
+    /// key or a source queue. The first such message that fails stops the run, and the summary says at which
+    /// line to continue. Up to 256 of them are sent as one batch and share its outcome, except with a delay,
+    /// --rate or --transaction, or if they are compressed.
     ///
     /// With --transaction commit, the JSON summary lists any `unconfirmed_commits`.
     ///
-    /// Ctrl-C stops new sends, waits for those in flight to complete or time out, and prints the summary. A
-    /// second Ctrl-C exits immediately with code 130. SIGUSR1 lists the requests in flight on standard error.
+    /// Ctrl-C stops new sends, waits for those in flight to complete or time out, and prints the summary. The
+    /// lines that a pipe already holds are still sent, for up to 5 seconds. A second Ctrl-C exits
+    /// immediately with code 130. SIGUSR1 lists the requests in flight on standard error.
     ///
     /// Exit code: 0 all stored; 1 some not stored or not sent; 2 invalid arguments.
     Produce(Box<ProduceArgs>),
@@ -222,6 +240,7 @@ impl Subcommand {
             Self::Cluster(args) => cluster::run(args).await,
             Self::Completions { shell } => completions::run(shell, command()),
             Self::Consume(args) => consume::run(*args).await,
+            Self::Copy(args) => copy::run(*args, log).await,
             Self::Group(command) => group::run(command).await,
             Self::Doctor(args) => doctor::run(args).await,
             Self::Explain(args) => explain::run(args).await,

@@ -5,6 +5,7 @@ pub(crate) mod args;
 mod config;
 mod network;
 mod remedy;
+pub(crate) mod target;
 mod tls;
 
 use rocketmq_client::{Admin, BuildError, Client, ClientBuilder};

@@ -8,6 +8,7 @@ pub(crate) mod plan;
 pub(crate) mod progress;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
+pub(crate) mod tally;
 
 pub(crate) use rocketmq_client::cli_bridge::{json, table, wrap};
 

@@ -28,7 +28,7 @@ use crate::{
         },
         state::ProducerState,
     },
-    protocol::produce::batch::{self, EncodedBatch},
+    protocol::produce::batch::{self, EncodedBatch, QueueBy},
 };
 
 /// The limits of each request of [`Producer::send_batches`](crate::Producer::send_batches).
@@ -91,6 +91,8 @@ impl Producer {
     /// does not stop the later ones. If a broker refuses a request as too large, it is split and resent, and
     /// only the parts appear in the result.
     ///
+    /// All messages must have the same sharding key or none, unless `options` sets the queue.
+    ///
     /// Unless `options` sets a deadline, each request gets the producer's full `timeout`.
     ///
     /// # Errors
@@ -133,7 +135,7 @@ async fn send_batches(
 ) -> Result<Vec<SentBatch>, SendError> {
     let max_size = producer.settings.max_message_size;
     let added_bytes = producer.client.propagation.added_bytes();
-    let requests = match split(messages, limits, max_size, added_bytes) {
+    let requests = match split(messages, limits, max_size, added_bytes, queue_by(&options)) {
         Ok(requests) => requests,
         Err(error) => {
             let error = invalid_batch_error(producer, messages, options, error);
@@ -175,6 +177,10 @@ async fn send_batches(
     Ok(sent)
 }
 
+const fn queue_by(options: &SendOptions) -> QueueBy {
+    if options.queue.is_some() { QueueBy::Caller } else { QueueBy::Key }
+}
+
 /// Counts the leading `messages` that fit into `max_bytes`. Returns at least 1, so that an oversized message
 /// is sent alone.
 fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
@@ -197,6 +203,7 @@ fn split(
     limits: BatchLimits,
     max_message_size: usize,
     added_bytes: usize,
+    queue_by: QueueBy,
 ) -> Result<Vec<Range<usize>>, MessageError> {
     let Some(first) = messages.first() else { return Ok(Vec::new()) };
     let max_bytes = limits.max_bytes.min(max_message_size);
@@ -204,7 +211,7 @@ fn split(
     let mut start = 0;
     let mut bytes = 0;
     for (index, message) in messages.iter().enumerate() {
-        batch::check(first, index, message, max_message_size)?;
+        batch::check(first, index, message, max_message_size, queue_by)?;
         let size = batch::size_bound(message);
         if size > max_message_size {
             let reason = "with its properties, it is larger than max_message_size";
@@ -275,7 +282,8 @@ async fn deliver_batch(
     messages: &[Message],
     options: SendOptions,
 ) -> Result<BatchReceipt, SendError> {
-    let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
+    let batch =
+        EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size, queue_by(&options));
     let EncodedBatch { message, keys } = match batch {
         Ok(batch) => batch,
         Err(error) => return Err(invalid_batch_error(producer, messages, options, error)),
@@ -313,7 +321,7 @@ mod tests {
             (&[], BatchLimits::default(), &[]),
         ] {
             assert_eq!(
-                split(&messages(lengths), limits, 9_000, 0).unwrap(),
+                split(&messages(lengths), limits, 9_000, 0, QueueBy::Key).unwrap(),
                 expected,
                 "{lengths:?} {limits:?}"
             );
@@ -322,7 +330,9 @@ mod tests {
 
     #[test]
     fn a_message_that_fits_no_request_is_named() {
-        let split = |messages: &[Message]| split(messages, BatchLimits::default(), 1_000, 0).unwrap_err();
+        let split = |messages: &[Message]| {
+            split(messages, BatchLimits::default(), 1_000, 0, QueueBy::Key).unwrap_err()
+        };
         assert!(
             split(&messages(&[1, 1_001])).to_string().contains("message 1 of the batch: the body has 1001")
         );

@@ -125,7 +125,7 @@ impl<'s> Execution<'s> {
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
         if let Some(compressor) = compressor
-            && *kind != MessageKind::Batch
+            && !matches!(kind, MessageKind::Batch | MessageKind::ZlibCopy)
             && compressor.accepts(message)
         {
             boxed(self.payload.compress(self.spec, compressor, self.history)).await?;

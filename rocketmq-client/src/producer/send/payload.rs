@@ -72,7 +72,11 @@ impl Payload {
         if cached.is_none() {
             validate::topic(&namespace.qualify(message.topic())).map_err(SendErrorKind::InvalidMessage)?;
         }
-        message.check_content(producer.settings.max_message_size).map_err(SendErrorKind::InvalidMessage)?;
+        if let Err(error) = message.check_content(producer.settings.max_message_size)
+            && !matches!(spec.kind, MessageKind::Copy | MessageKind::ZlibCopy)
+        {
+            return Err(SendErrorKind::InvalidMessage(error));
+        }
         if let Some(queue) = spec.queue.as_ref().filter(|queue| queue.topic() != message.topic()) {
             return Err(SendErrorKind::NoSuchQueue(queue.clone()));
         }
@@ -162,14 +166,18 @@ impl Payload {
     #[inline(always)]
     pub(super) fn header<'a>(&'a self, spec: &'a SendSpec<'_>, queue: &'a MessageQueue) -> SendRequest<'a> {
         let namespace = spec.producer.client.routes.namespace();
-        let half = if spec.kind == MessageKind::Half { SendRequest::HALF_MESSAGE } else { 0 };
+        let of_kind = match spec.kind {
+            MessageKind::Half => SendRequest::HALF_MESSAGE,
+            MessageKind::ZlibCopy => CompressionFormat::Zlib.sys_flag(),
+            _ => 0,
+        };
         SendRequest {
             group: namespace.qualify(spec.producer.member.group()),
             topic: namespace.qualify(spec.message.topic()),
             default_topic: Cow::Borrowed(DEFAULT_TOPIC),
             default_topic_queue_nums: DEFAULT_TOPIC_QUEUES.cast_signed(),
             queue_id: queue.id().cast_signed(),
-            sys_flag: half | self.compression().map_or(0, CompressionFormat::sys_flag),
+            sys_flag: of_kind | self.compression().map_or(0, CompressionFormat::sys_flag),
             born_timestamp: self.born_timestamp,
             flag: spec.message.flag(),
             properties: Cow::Borrowed(

@@ -57,6 +57,12 @@ pub(crate) enum MessageKind {
     Request,
     /// The broker forwards the message to the requester's client.
     Reply,
+    /// A broker has stored the message before, so only the target's limits apply to it.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
+    Copy,
+    /// A `Copy` whose body is already compressed with zlib.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
+    ZlibCopy,
 }
 
 impl<'p> SendSpec<'p> {
@@ -101,8 +107,14 @@ impl<'p> SendSpec<'p> {
     /// Whether the send fails unless the broker has flushed and replicated the message as configured. A
     /// request is confirmed by its reply, and a reply has been delivered before it is stored.
     pub(super) const fn needs_durability(&self) -> bool {
-        matches!(self.kind, MessageKind::Single | MessageKind::Batch | MessageKind::Half)
-            && !self.producer.settings.accepts_not_durable
+        matches!(
+            self.kind,
+            MessageKind::Single
+                | MessageKind::Batch
+                | MessageKind::Half
+                | MessageKind::Copy
+                | MessageKind::ZlibCopy
+        ) && !self.producer.settings.accepts_not_durable
     }
 
     /// The duplicates policy for hedged requests, which can be stricter than the policy for retries.

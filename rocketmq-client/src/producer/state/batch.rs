@@ -13,6 +13,7 @@ use std::{
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
     thread,
+    time::Duration,
 };
 
 use rocketmq_transport::{Certainty, RequestDeadline};
@@ -162,7 +163,7 @@ impl BatchEntry {
 
     /// Builds this message's outcome. `index` is its position among the request's remaining messages.
     pub(crate) fn outcome(&self, index: usize, end: &BatchEnd) -> Result<SendReceipt, SendError> {
-        end.of_message(index, self.message.body().len(), self.began, self.deadline)
+        end.of_message(index, self.message.body().len(), self.began, self.deadline.budget())
     }
 }
 
@@ -175,16 +176,15 @@ impl BatchEnd {
 
     /// Builds the result for the remaining message at `index`, whose body size is `bytes`.
     #[inline]
-    fn of_message(
+    pub(crate) fn of_message(
         &self,
         index: usize,
         bytes: usize,
         began: Instant,
-        deadline: RequestDeadline,
+        budget: Duration,
     ) -> Result<SendReceipt, SendError> {
         let index = self.position(index);
         let message_id = self.keys[index];
-        let budget = deadline.budget();
         let part = BatchPart { index, message_id, bytes, budget, began, batch_began: self.began };
         match &self.result {
             Ok(receipt) => Ok(receipt.of_message(&part)),
@@ -453,7 +453,7 @@ impl BatchSlot {
                 }
             }
         };
-        Poll::Ready(end.of_message(index, self.bytes, self.began, self.deadline))
+        Poll::Ready(end.of_message(index, self.bytes, self.began, self.deadline.budget()))
     }
 
     /// The shared successful result and this message's index in it, if it covers this message.

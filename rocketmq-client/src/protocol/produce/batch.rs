@@ -13,6 +13,14 @@ pub(crate) struct EncodedBatch {
     pub(crate) keys: Vec<UniqueKey>,
 }
 
+/// What selects the queue of a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QueueBy {
+    /// The sharding key, which all messages must therefore share.
+    Key,
+    Caller,
+}
+
 impl EncodedBatch {
     /// Encodes `messages` and gives each a unique key.
     ///
@@ -23,10 +31,11 @@ impl EncodedBatch {
         messages: &[Message],
         keys: &UniqueKeys,
         max_size: usize,
+        queue_by: QueueBy,
     ) -> Result<Self, MessageError> {
         let first = messages.first().ok_or(MessageError::BatchEmpty)?;
         for (index, message) in messages.iter().enumerate() {
-            check(first, index, message, max_size)?;
+            check(first, index, message, max_size, queue_by)?;
         }
         let keys = keys.several(messages.len(), Instant::now());
         Ok(Self { message: encode(messages.iter(), &keys), keys })
@@ -71,10 +80,11 @@ pub(crate) fn check(
     index: usize,
     message: &Message,
     max_size: usize,
+    queue_by: QueueBy,
 ) -> Result<(), MessageError> {
     let invalid = |reason| MessageError::BatchMessage { index, reason: Box::new(reason) };
     message.check_content(max_size).map_err(invalid)?;
-    difference(first, message).map_or(Ok(()), |reason| Err(MessageError::Batch { index, reason }))
+    difference(first, message, queue_by).map_or(Ok(()), |reason| Err(MessageError::Batch { index, reason }))
 }
 
 /// An upper bound of the size of `message` in a batch, in bytes.
@@ -83,15 +93,15 @@ pub(crate) fn size_bound(message: &Message) -> usize {
 }
 
 /// Why `message` cannot be in a batch with `first`.
-fn difference(first: &Message, message: &Message) -> Option<&'static str> {
+fn difference(first: &Message, message: &Message, queue_by: QueueBy) -> Option<&'static str> {
     if message.topic() != first.topic() {
         return Some("its topic differs from the first message's");
     }
     if message.topic().starts_with(RETRY_PREFIX) {
         return Some("brokers refuse batches for retry topics");
     }
-    if message.sharding_key() != first.sharding_key() {
-        return Some("its sharding key differs from the first message's");
+    if queue_by == QueueBy::Key && message.sharding_key() != first.sharding_key() {
+        return Some("its sharding key differs from the first message's, and no queue is given");
     }
     match message.dispatch_property() {
         Some(properties::PRIORITY) => Some("it has a priority"),
@@ -127,7 +137,7 @@ mod tests {
 
     fn encode(messages: &[Message]) -> Result<EncodedBatch, MessageError> {
         let keys = UniqueKeys::new(Ipv4Addr::LOCALHOST.into(), 0, Duration::ZERO);
-        EncodedBatch::new(messages, &keys, 4 << 20)
+        EncodedBatch::new(messages, &keys, 4 << 20, QueueBy::Key)
     }
 
     #[test]

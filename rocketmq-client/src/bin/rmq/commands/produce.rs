@@ -9,11 +9,11 @@ mod worker;
 use std::{
     io,
     process::ExitCode,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Once, OnceLock},
     time::Duration,
 };
 
-use rocketmq_client::{EmbeddedBroker, UnconfirmedCommits};
+use rocketmq_client::{EmbeddedBroker, UnconfirmedCommits, cli_bridge::OrderedSender};
 use rocketmq_transport::ErrorChain;
 use tokio::{
     sync::Semaphore,
@@ -64,16 +64,21 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     producer.start().await.map_err(|error| CommandError::failed(ErrorChain::new(&error)))?;
     let worker = Worker {
         producer: producer.clone(),
+        sender: OrderedSender::new(producer.clone(), Arc::clone(&settings.pattern.topic)),
         pattern: settings.pattern,
         options: settings.options,
         transaction: settings.transaction,
         budget: settings.budget,
         mode: settings.mode,
-        submits: settings.submits,
+        is_ordered: settings.is_ordered,
+        keep_queue: args.keep_queue.then(Once::new),
         report: ReportBuffer::new(args.output, settings.mode),
         input,
         room: Semaphore::new(worker::MAX_IN_FLIGHT_BYTES),
         gave_up: OnceLock::new(),
+        stop: CancellationToken::new(),
+        halted: OnceLock::new(),
+        next_line: OnceLock::new(),
     };
     let printer = Printer::new(args.output, worker.input.len(), log);
     let is_one_queue = args.sharding_key.is_some() || args.queue.is_some();
@@ -107,6 +112,8 @@ struct ProduceRun {
 /// Why no further sends are started before the end of the input.
 enum StopReason {
     Interrupted(InputEnd),
+    /// Interrupted while reading a pipe, whose content is still sent.
+    Draining,
     /// The input cannot be read any further.
     InputFailed(io::Error),
     /// The report cannot be written any further.
@@ -118,7 +125,7 @@ impl ProduceRun {
         let started = Instant::now();
         let mut tasks = JoinSet::new();
         for _ in 0..worker.input.len().map_or(concurrency, |len| len.min(concurrency)) {
-            match worker.submits {
+            match worker.is_ordered {
                 true => tasks.spawn(Arc::clone(&worker).run_in_order()),
                 false => tasks.spawn(Arc::clone(&worker).run()),
             };
@@ -175,19 +182,33 @@ impl ProduceRun {
     }
 
     fn interrupt(&mut self) {
-        let end = self.worker.input.end();
-        let waiting = end.taken.saturating_sub(self.worker.report.ended());
-        self.printer.remark(&format!(
-            "interrupted: waiting for {waiting} sends in flight; interrupt again to exit \
-                              immediately"
-        ));
-        self.stopped = Some(StopReason::Interrupted(end));
+        let Worker { input, report, is_ordered, .. } = &*self.worker;
+        let (action, reason) = if input.drain() {
+            ("sending what the pipe still holds".to_owned(), StopReason::Draining)
+        } else {
+            let end = self.stop();
+            // An ordered run has taken more messages than it has sent.
+            let count =
+                if *is_ordered { "the".into() } else { end.taken.saturating_sub(report.ended()).to_string() };
+            (format!("waiting for {count} sends in flight"), StopReason::Interrupted(end))
+        };
+        self.printer.remark(&format!("interrupted: {action}; interrupt again to exit immediately"));
+        self.stopped = Some(reason);
+    }
+
+    /// Starts no further sends.
+    fn stop(&self) -> InputEnd {
+        // Only a file can give another run the lines that this one has read ahead.
+        if !self.worker.input.can_stall() {
+            self.worker.stop.cancel();
+        }
+        self.worker.input.end()
     }
 
     fn write(&mut self) {
         self.printer.write(&self.worker.report);
         if self.printer.has_failed() && self.stopped.is_none() {
-            self.stopped = Some(StopReason::OutputFailed(self.worker.input.end()));
+            self.stopped = Some(StopReason::OutputFailed(self.stop()));
         }
     }
 
@@ -200,19 +221,20 @@ impl ProduceRun {
         Ok(())
     }
 
-    /// Reports that no name server has answered. Returns the number of unsent messages, if it is known.
-    fn report_giving_up(&mut self, InputEnd { taken, left }: InputEnd) -> Option<u64> {
-        // Messages that were read ahead count as taken, and were not sent.
-        let unsent = left.map(|left| (left + taken).saturating_sub(self.worker.report.ended()));
+    /// The number of messages that were not sent when the input ended, if it is known.
+    fn unsent(&self, InputEnd { taken, left }: InputEnd) -> Option<u64> {
+        // Messages that were read ahead count as taken.
+        left.map(|left| (left + taken).saturating_sub(self.worker.report.ended()))
+    }
+
+    /// Reports that the worker has ended the input for `reason`.
+    fn report_early_end(&mut self, reason: &str, unsent: Option<u64>) {
         self.write();
         match unsent {
             Some(0) => {}
-            Some(count) => {
-                self.printer.remark(&format!("no name server answered; {count} more messages were not sent"))
-            }
-            None => self.printer.remark("no name server answered; the rest of the input was not sent"),
+            Some(count) => self.printer.remark(&format!("{reason}; {count} more messages were not sent")),
+            None => self.printer.remark(&format!("{reason}; the rest of the input was not sent")),
         }
-        unsent
     }
 
     fn finish(
@@ -220,17 +242,26 @@ impl ProduceRun {
         elapsed: Duration,
         unconfirmed: Option<UnconfirmedCommits>,
     ) -> Result<ExitCode, CommandError> {
-        let (interrupted, not_started) = match &self.stopped {
-            None => (false, Some(0)),
-            Some(StopReason::Interrupted(InputEnd { left, .. })) => (*left != Some(0), *left),
-            Some(StopReason::OutputFailed(InputEnd { left, .. })) => (false, *left),
+        let worker = Arc::clone(&self.worker);
+        let early_end = worker.gave_up.get().or(worker.halted.get()).copied();
+        let (interrupted, not_started) = match self.stopped {
+            None => (false, early_end.map_or(Some(0), |end| self.unsent(end))),
+            Some(StopReason::Interrupted(end)) => (self.unsent(end) != Some(0), self.unsent(end)),
+            // The signal may also have cut off the pipe's writer.
+            Some(StopReason::Draining) => (true, self.unsent(worker.input.drained())),
+            Some(StopReason::OutputFailed(end)) => (false, self.unsent(end)),
             Some(StopReason::InputFailed(_)) => (false, None),
         };
-        let gave_up = self.worker.gave_up.get().copied();
-        let not_started = gave_up.map_or(not_started, |end| self.report_giving_up(end));
-        let in_flight = InFlightSnapshot::sends(&self.worker.producer);
-        let is_complete = not_started == Some(0) && unconfirmed.is_none();
-        let end = RunEnd { elapsed, interrupted, not_started, in_flight, unconfirmed };
+        if worker.gave_up.get().is_some() {
+            self.report_early_end("no name server answered", not_started);
+        } else if early_end.is_some() && self.stopped.is_none() {
+            self.report_early_end("stopped to keep the order", not_started);
+        }
+        let is_cut_short = early_end.is_some() || interrupted || not_started != Some(0);
+        let continue_at_line = worker.next_line.get().copied().filter(|_| is_cut_short);
+        let in_flight = InFlightSnapshot::sends(&worker.producer);
+        let is_complete = !is_cut_short && unconfirmed.is_none();
+        let end = RunEnd { elapsed, interrupted, not_started, continue_at_line, in_flight, unconfirmed };
         let failures = self.printer.finish(&self.worker.report, end);
         if let Some(StopReason::InputFailed(error)) = self.stopped {
             return Err(CommandError::failed(format_args!("the input cannot be read any further: {error}")));

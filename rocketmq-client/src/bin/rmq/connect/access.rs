@@ -41,12 +41,17 @@ pub(super) struct AccessKeys<'a> {
     pub(super) access_key: Option<&'a str>,
     /// The content of `--secret-key-file`.
     file_secret: Option<String>,
+    /// Whether `RMQ_SECRET_KEY` and `NAMESRV_ADDR` are meant for this cluster.
+    pub(super) uses_environment: bool,
 }
 
 impl<'a> AccessKeys<'a> {
+    /// For a second cluster, to which neither the options nor the environment apply.
+    pub(super) const NONE: Self = Self { access_key: None, file_secret: None, uses_environment: false };
+
     pub(super) fn read(args: &'a AccessArgs) -> Result<Self, CommandError> {
         let file_secret = args.secret_key_file.as_deref().map(secret_in).transpose()?;
-        Ok(Self { access_key: args.access_key.as_deref(), file_secret })
+        Ok(Self { access_key: args.access_key.as_deref(), file_secret, uses_environment: true })
     }
 
     /// Whether the command line has an option for one of the keys.
@@ -60,6 +65,7 @@ impl<'a> AccessKeys<'a> {
             return Ok(Some(secret.clone()));
         }
         match env::var(SECRET_KEY_VARIABLE) {
+            _ if !self.uses_environment => Ok(None),
             Ok(secret) => Ok(Some(secret)),
             Err(env::VarError::NotPresent) => Ok(None),
             // The text of the error would contain the value.

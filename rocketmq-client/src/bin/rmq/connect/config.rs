@@ -107,7 +107,7 @@ fn fill_in(
 ) -> Result<(), String> {
     match (key, value) {
         (CREDENTIALS, Value::Object(table)) => credentials::complete(table, keys, variables),
-        ("namesrv", value) if env::var_os("NAMESRV_ADDR").is_some() => {
+        ("namesrv", value) if keys.uses_environment && env::var_os("NAMESRV_ADDR").is_some() => {
             let reason = match variables.expand(value) {
                 Err(reason) => reason,
                 Ok(()) if value == "" => "it is empty".to_owned(),

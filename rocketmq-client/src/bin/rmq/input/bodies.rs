@@ -1,19 +1,23 @@
 //! The bodies to be sent: one body repeated, or the lines of a file.
 
 use std::{
-    io,
-    path::PathBuf,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    fs::{self, Metadata},
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
 use clap::Args;
-use tokio::sync::{Mutex, mpsc};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    lines::{self, InputLine, LineFormat, MAX_BODY_BYTES},
+    lines::{self, InputLine, LineFormat, MAX_BODY_BYTES, NumberedLine},
     pacer::Pacer,
     values,
 };
@@ -55,13 +59,46 @@ pub(crate) struct Input {
     /// The number of bodies taken. No other memory depends on its order, hence `Relaxed`.
     taken: AtomicU64,
     ended: CancellationToken,
+    kind: InputKind,
+    /// Cancelled by [`drain`](Self::drain).
+    draining: CancellationToken,
+    /// Whether a worker has seen the end of the file.
+    is_exhausted: AtomicBool,
     pacer: Option<Mutex<Pacer>>,
 }
 
 #[derive(Debug)]
 enum InputSource {
     Repeat { body: Bytes, count: u64 },
-    Lines(Mutex<mpsc::Receiver<io::Result<InputLine>>>),
+    Lines(Mutex<mpsc::Receiver<NumberedLine>>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InputKind {
+    /// A regular file or a repeated body, which another run can read again.
+    Stored,
+    Pipe,
+    Terminal,
+}
+
+impl InputKind {
+    fn of(path: &Path) -> Self {
+        let is_stdin = path.as_os_str() == "-";
+        match if is_stdin { stdin_metadata() } else { fs::metadata(path) } {
+            Ok(metadata) if metadata.is_file() => Self::Stored,
+            _ if is_stdin && io::stdin().is_terminal() => Self::Terminal,
+            _ => Self::Pipe,
+        }
+    }
+}
+
+/// Where a body is in the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The number of bodies before it.
+    pub(crate) seq: u64,
+    /// The number of its line, from 1. Some lines have no body.
+    pub(crate) line: u64,
 }
 
 /// The counts of an input that was ended.
@@ -80,7 +117,9 @@ impl Input {
         count: Option<u64>,
     ) -> Result<Self, CommandError> {
         if let Some(path) = content.file {
-            return Ok(Self::new(InputSource::Lines(Mutex::new(lines::read(&path, format)?))));
+            let draining = CancellationToken::new();
+            let source = InputSource::Lines(Mutex::new(lines::read(&path, format, draining.clone())?));
+            return Ok(Self { kind: InputKind::of(&path), draining, ..Self::new(source) });
         }
         if content.body.is_none() && content.size.is_none() && is_stdin_redirected() {
             stderr::print(&format!(
@@ -95,7 +134,15 @@ impl Input {
     }
 
     fn new(source: InputSource) -> Self {
-        Self { source, taken: AtomicU64::new(0), ended: CancellationToken::new(), pacer: None }
+        Self {
+            source,
+            taken: AtomicU64::new(0),
+            ended: CancellationToken::new(),
+            kind: InputKind::Stored,
+            draining: CancellationToken::new(),
+            is_exhausted: AtomicBool::new(false),
+            pacer: None,
+        }
     }
 
     /// Returns at most one body per `period`.
@@ -103,11 +150,11 @@ impl Input {
         Self { pacer: period.map(Pacer::new).map(Mutex::new), ..self }
     }
 
-    /// The next body and its position, from 0; none at the end. An error is the last item.
+    /// The next body and its position; none at the end. An error is the last item.
     ///
     /// A body counts as taken only when it is returned. Cancelling drops a line that waits for the rate
     /// limit.
-    pub(crate) async fn next(&self) -> Option<io::Result<(u64, InputLine)>> {
+    pub(crate) async fn next(&self) -> Option<io::Result<(Position, InputLine)>> {
         match &self.source {
             InputSource::Repeat { body, count } => {
                 // Held until the body is taken, so that no worker waits for a turn after the last body.
@@ -119,21 +166,71 @@ impl Input {
                     }
                 }
                 let next = |taken| (taken < *count).then(|| taken + 1);
-                let position = self.taken.fetch_update(Relaxed, Relaxed, next).ok()?;
-                Some(Ok((position, InputLine::Whole(body.clone()))))
+                let seq = self.taken.fetch_update(Relaxed, Relaxed, next).ok()?;
+                Some(Ok((Position { seq, line: seq + 1 }, InputLine::Whole(body.clone()))))
             }
             InputSource::Lines(lines) => {
-                let next = async {
-                    let mut lines = lines.lock().await;
-                    let line = lines.recv().await?;
-                    if let (Ok(_), Some(pacer)) = (&line, &self.pacer) {
-                        pacer.lock().await.wait().await;
-                    }
-                    Some(line.map(|line| (self.taken.fetch_add(1, Relaxed), line)))
-                };
+                let next =
+                    async {
+                        let mut lines = lines.lock().await;
+                        let line = self.receive(&mut lines).await?;
+                        if let (Ok(_), Some(pacer)) = (&line, &self.pacer) {
+                            pacer.lock().await.wait().await;
+                        }
+                        Some(line.map(|(line, body)| {
+                            (Position { seq: self.taken.fetch_add(1, Relaxed), line }, body)
+                        }))
+                    };
                 self.ended.run_until_cancelled(next).await.flatten()
             }
         }
+    }
+
+    async fn receive(&self, lines: &mut mpsc::Receiver<NumberedLine>) -> Option<NumberedLine> {
+        let is_dry = async {
+            self.draining.cancelled().await;
+            sleep(DRAIN_SILENCE).await;
+        };
+        tokio::select! {
+            biased;
+            line = lines.recv() => {
+                self.is_exhausted.store(line.is_none(), Relaxed);
+                line
+            }
+            () = is_dry => {
+                self.ended.cancel();
+                None
+            }
+        }
+    }
+
+    /// If the input is a pipe that is not read to its end, lets it end once it runs dry, or after
+    /// [`MAX_DRAIN`]. Its writer has handed those lines over, and may not have them any more.
+    pub(crate) fn drain(&self) -> bool {
+        let is_needed = self.kind == InputKind::Pipe && !self.is_exhausted.load(Relaxed);
+        if is_needed {
+            self.draining.cancel();
+            let ended = self.ended.clone();
+            tokio::spawn(async move {
+                sleep(MAX_DRAIN).await;
+                ended.cancel();
+            });
+        }
+        is_needed
+    }
+
+    /// The counts after a [`drain`](Self::drain) has ended.
+    pub(crate) fn drained(&self) -> InputEnd {
+        InputEnd { taken: self.taken.load(Relaxed), left: self.is_exhausted.load(Relaxed).then_some(0) }
+    }
+
+    /// Whether [`next`](Self::next) may have to wait for another process, or for the user.
+    pub(crate) fn can_stall(&self) -> bool {
+        self.kind != InputKind::Stored
+    }
+
+    pub(crate) const fn is_paced(&self) -> bool {
+        self.pacer.is_some()
     }
 
     /// Ends the input: [`next`](Self::next) returns no further body.
@@ -166,17 +263,24 @@ impl Input {
 /// Whether standard input is a pipe or a file, unlike a terminal or `/dev/null`.
 #[cfg(unix)]
 fn is_stdin_redirected() -> bool {
-    use std::{
-        fs::File,
-        os::{fd::AsFd as _, unix::fs::FileTypeExt as _},
-    };
-    let metadata = io::stdin().as_fd().try_clone_to_owned().and_then(|stdin| File::from(stdin).metadata());
-    metadata.is_ok_and(|metadata| !metadata.file_type().is_char_device())
+    use std::os::unix::fs::FileTypeExt as _;
+    stdin_metadata().is_ok_and(|metadata| !metadata.file_type().is_char_device())
 }
 
 #[cfg(not(unix))]
 fn is_stdin_redirected() -> bool {
-    !io::IsTerminal::is_terminal(&io::stdin())
+    !io::stdin().is_terminal()
+}
+
+#[cfg(unix)]
+fn stdin_metadata() -> io::Result<Metadata> {
+    use std::os::fd::AsFd as _;
+    fs::File::from(io::stdin().as_fd().try_clone_to_owned()?).metadata()
+}
+
+#[cfg(not(unix))]
+fn stdin_metadata() -> io::Result<Metadata> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// A body of `size` bytes: the alphabet, repeated.
@@ -186,6 +290,9 @@ fn pattern(size: u32) -> Bytes {
 
 /// A typical length of a body.
 const DEFAULT_SIZE: u32 = 1_024;
+/// How long a pipe is still read after an interrupt, in all and without a line.
+const MAX_DRAIN: Duration = Duration::from_secs(5);
+const DRAIN_SILENCE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -197,7 +304,7 @@ mod tests {
         for position in 0..2 {
             let next = input.next().await.unwrap().unwrap();
             assert!(
-                matches!(next, (at, InputLine::Whole(body)) if at == position && body.ends_with(b"zabcd"))
+                matches!(next, (at, InputLine::Whole(body)) if at.seq == position && body.ends_with(b"zabcd"))
             );
         }
         assert!(input.next().await.is_none());
@@ -215,10 +322,10 @@ mod tests {
 
         let (sender, lines) = mpsc::channel(2);
         for _ in 0..2 {
-            sender.send(Ok(InputLine::Whole(pattern(1)))).await.unwrap();
+            sender.send(Ok((1, InputLine::Whole(pattern(1))))).await.unwrap();
         }
         let input = Input::new(InputSource::Lines(Mutex::new(lines)));
-        assert_eq!(input.next().await.unwrap().unwrap().0, 0);
+        assert_eq!(input.next().await.unwrap().unwrap().0.seq, 0);
         assert_eq!(input.end().left, None);
         assert!(input.next().await.is_none(), "a line is left, but the input has ended");
         drop(sender);

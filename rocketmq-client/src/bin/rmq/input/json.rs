@@ -8,7 +8,7 @@ use std::{
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use rocketmq_client::{Delay, Message, MessageError, MessageQueue};
+use rocketmq_client::{Delay, Message, MessageError, cli_bridge::copies};
 use rocketmq_transport::Excerpt;
 use serde::{
     Deserialize, Deserializer as _,
@@ -91,14 +91,17 @@ impl Members {
         }
     }
 
-    /// The queue of `topic` with the broker and the number of the original's.
-    fn queue(&mut self, topic: &Arc<str>) -> Result<MessageQueue, String> {
-        if self.take::<String>(&["queue_topic"])?.is_some() {
+    /// The queue that the line was read from. `--keep-queue` needs one.
+    fn source(&mut self, keeps_queue: bool) -> Result<Option<SourceQueue>, String> {
+        if self.take::<String>(&["queue_topic"])?.is_some() && keeps_queue {
             return Err("--keep-queue cannot determine the original queue of a retry or a dead letter".into());
         }
-        match (self.take::<String>(&["broker"])?, self.take(&["queue_id"])?) {
-            (Some(broker), Some(id)) => Ok(MessageQueue::new(Arc::clone(topic), broker, id)),
-            _ => Err("--keep-queue needs `broker` and `queue_id`".into()),
+        match (self.take(&["broker"])?, self.take(&["queue_id"])?) {
+            (Some(broker), Some(id)) => Ok(Some(SourceQueue { broker, id })),
+            _ if keeps_queue => Err("--keep-queue needs `broker` and `queue_id`".into()),
+            (None, None) => Ok(None),
+            _ if self.0.contains_key("msg_id") => Ok(None),
+            _ => Err("it needs both `broker` and `queue_id`, or neither".into()),
         }
     }
 }
@@ -145,11 +148,20 @@ enum Keys {
     List(Vec<String>),
 }
 
-/// A message of the input, and the queue that it has to go to.
+/// A message of the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InputMessage {
     pub(crate) message: Message,
-    pub(crate) queue: Option<MessageQueue>,
+    pub(crate) source: Option<SourceQueue>,
+    /// Whether the line is from a backup, and so has the id of an original.
+    pub(crate) is_copy: bool,
+}
+
+/// The queue from which a line was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SourceQueue {
+    pub(crate) broker: String,
+    pub(crate) id: u32,
 }
 
 /// The message in `line`, for `topic`. None if the line reports an ack.
@@ -186,8 +198,12 @@ pub(super) fn message(
     if let Some(delay) = members.delay()? {
         message = message.with_delay(delay);
     }
-    let queue = if keeps_queue { Some(members.queue(topic)?) } else { None };
-    if members.0.contains_key("msg_id") {
+    let source = members.source(keeps_queue)?;
+    let is_copy = members.0.contains_key("msg_id");
+    if let Some(Value::String(id)) = members.0.get("msg_id") {
+        copies::complete(&mut message, id, properties.iter().map(|(name, value)| (&**name, &**value)));
+    }
+    if is_copy {
         for name in members.0.keys().filter(|name| !OF_THE_ORIGINAL.contains(&name.as_str())) {
             ignored.add("member", name);
         }
@@ -201,7 +217,7 @@ pub(super) fn message(
     } else {
         set_remaining(&mut message, properties, ignored)?;
     }
-    Ok(Some(InputMessage { message, queue }))
+    Ok(Some(InputMessage { message, source, is_copy }))
 }
 
 /// Sets the properties that copying a message would drop, or fails: in hand-written input, every property is

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use rocketmq_client::cli_bridge::decoding::{self, MAX_UNENDED_BYTES};
 use rocketmq_transport::Excerpt;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::json::{self, IgnoredMembers, InputMessage};
 use crate::{error::CommandError, output::stderr};
@@ -28,6 +29,9 @@ pub(crate) enum InputLine {
         bytes: u64,
     },
 }
+
+/// A line with its number, from 1. An error is the last item.
+pub(super) type NumberedLine = io::Result<(u64, InputLine)>;
 
 /// How a line encodes a message body.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,15 +49,16 @@ pub(crate) enum LineFormat {
 }
 
 /// Starts to read the lines of the file at `path`; `-` is standard input. A file that cannot be opened is an
-/// error here.
-pub(crate) fn read(
+/// error here. Once `interrupted` is cancelled, a last line without a line feed is an error.
+pub(super) fn read(
     path: &Path,
     format: LineFormat,
-) -> Result<mpsc::Receiver<io::Result<InputLine>>, CommandError> {
+    interrupted: CancellationToken,
+) -> Result<mpsc::Receiver<NumberedLine>, CommandError> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
     let thread = thread::Builder::new().name("rmq-input".into());
     let started = if path.as_os_str() == "-" {
-        thread.spawn(move || send_lines(io::stdin().lock(), &format, &sender))
+        thread.spawn(move || send_lines(io::stdin().lock(), &format, &interrupted, &sender))
     } else {
         let name = Excerpt::text(path.display());
         let unreadable = |error| CommandError::usage(format_args!("{name} cannot be read: {error}"));
@@ -62,7 +67,7 @@ pub(crate) fn read(
             return Err(CommandError::usage(format_args!("{name} is a directory")));
         }
         let reader = BufReader::with_capacity(READ_BYTES, file);
-        thread.spawn(move || send_lines(reader, &format, &sender))
+        thread.spawn(move || send_lines(reader, &format, &interrupted, &sender))
     };
     match started {
         // The thread ends with its input or with the receiver. The exit of the process does not wait for it,
@@ -72,8 +77,13 @@ pub(crate) fn read(
     }
 }
 
-fn send_lines(reader: impl BufRead, format: &LineFormat, lines: &mpsc::Sender<io::Result<InputLine>>) {
-    if let Err(error) = try_send_lines(reader, format, lines) {
+fn send_lines(
+    reader: impl BufRead,
+    format: &LineFormat,
+    interrupted: &CancellationToken,
+    lines: &mpsc::Sender<NumberedLine>,
+) {
+    if let Err(error) = try_send_lines(reader, format, interrupted, lines) {
         drop(lines.blocking_send(Err(error)));
     }
 }
@@ -81,24 +91,26 @@ fn send_lines(reader: impl BufRead, format: &LineFormat, lines: &mpsc::Sender<io
 fn try_send_lines(
     reader: impl BufRead,
     format: &LineFormat,
-    lines: &mpsc::Sender<io::Result<InputLine>>,
+    interrupted: &CancellationToken,
+    lines: &mpsc::Sender<NumberedLine>,
 ) -> io::Result<()> {
     let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { decoding::reader(reader)? };
     let mut ignored = IgnoredMembers::default();
     for number in 1_u64.. {
         let failed =
             |error: &dyn Error| io::Error::other(format!("line {number}: {}", Excerpt::message(error)));
-        let line = match read_line(&mut reader, format.longest()).map_err(|error| failed(&error))? {
-            Some(InputLine::Whole(line)) => {
-                if number == 1 && *format == LineFormat::Unspecified {
-                    warn_of_other_format(&line);
+        let line =
+            match read_line(&mut reader, format.longest(), interrupted).map_err(|error| failed(&error))? {
+                Some(InputLine::Whole(line)) => {
+                    if number == 1 && *format == LineFormat::Unspecified {
+                        warn_of_other_format(&line);
+                    }
+                    format.parse(line, &mut ignored).map_err(|error| failed(&*error))?
                 }
-                format.parse(line, &mut ignored).map_err(|error| failed(&*error))?
-            }
-            None => break,
-            too_long => too_long,
-        };
-        if line.is_some_and(|line| lines.blocking_send(Ok(line)).is_err()) {
+                None => break,
+                too_long => too_long,
+            };
+        if line.is_some_and(|line| lines.blocking_send(Ok((number, line))).is_err()) {
             break;
         }
     }
@@ -150,7 +162,8 @@ impl LineFormat {
             Self::Json { topic, keeps_queue } => {
                 let input = json::message(text, topic, *keeps_queue, ignored)?;
                 return Ok(input.map(|input| match input.message.body().len() as u64 {
-                    bytes if bytes > LONGEST => InputLine::TooLong { bytes },
+                    // The original was compressed, and the copy will be.
+                    bytes if bytes > LONGEST && !input.is_copy => InputLine::TooLong { bytes },
                     _ => InputLine::Message(Box::new(input)),
                 }));
             }
@@ -161,7 +174,11 @@ impl LineFormat {
 }
 
 /// Reads up to a line feed or to the end; none at the end. Holds at most `longest` bytes and a line feed.
-fn read_line(reader: &mut impl BufRead, longest: u64) -> io::Result<Option<InputLine>> {
+fn read_line(
+    reader: &mut impl BufRead,
+    longest: u64,
+    interrupted: &CancellationToken,
+) -> io::Result<Option<InputLine>> {
     let mut line = Vec::new();
     let mut bytes = 0;
     loop {
@@ -169,12 +186,15 @@ fn read_line(reader: &mut impl BufRead, longest: u64) -> io::Result<Option<Input
         if reader.take(longest + 1).read_until(b'\n', &mut line)? == 0 && bytes == 0 {
             return Ok(None);
         }
-        line.pop_if(|last| *last == b'\n');
+        let is_ended = line.pop_if(|last| *last == b'\n').is_some();
         bytes += line.len() as u64;
         if bytes > MAX_UNENDED_BYTES {
             return Err(decoding::unended());
         }
         if line.len() as u64 <= longest {
+            if !is_ended && interrupted.is_cancelled() {
+                return Err(io::Error::other("it has no line feed, so the interrupt may have cut it off"));
+            }
             return Ok(Some(if bytes > longest {
                 InputLine::TooLong { bytes }
             } else {
@@ -200,7 +220,7 @@ mod tests {
 
     fn lines(bytes: &[u8], capacity: usize) -> Vec<InputLine> {
         let mut reader = BufReader::with_capacity(capacity, bytes);
-        std::iter::from_fn(|| read_line(&mut reader, LONGEST).unwrap()).collect()
+        std::iter::from_fn(|| read_line(&mut reader, LONGEST, &CancellationToken::new()).unwrap()).collect()
     }
 
     fn whole(bytes: &'static [u8]) -> InputLine {

@@ -11,6 +11,7 @@ use jiff::{
     civil::{Date, DateTime},
     tz::TimeZone,
 };
+use rocketmq_client::QueuePosition;
 use rocketmq_transport::text::unquote;
 
 use super::values::duration;
@@ -22,6 +23,16 @@ pub(crate) enum OffsetPoint {
     Latest,
     /// The first message stored at this time or later.
     Time(SystemTime),
+}
+
+impl From<OffsetPoint> for QueuePosition {
+    fn from(point: OffsetPoint) -> Self {
+        match point {
+            OffsetPoint::Earliest => Self::Earliest,
+            OffsetPoint::Latest => Self::Latest,
+            OffsetPoint::Time(time) => Self::Time(time),
+        }
+    }
 }
 
 impl FromStr for OffsetPoint {

@@ -95,7 +95,7 @@ pub(crate) struct ReadMessagesArgs {
     #[arg(long, value_name = "N")]
     pub(crate) queue: Option<u32>,
 
-    /// Only messages with this producer-assigned id. Does not use the broker's index
+    /// Only messages with this producer-assigned id, and their copies. Does not use the broker's index
     #[arg(long, value_parser = word)]
     pub(crate) id: Option<String>,
 

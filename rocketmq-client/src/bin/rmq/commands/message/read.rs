@@ -10,7 +10,10 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use rocketmq_client::{Admin, AdminError, MessageQueue, OffsetError, Offsets, ReceivedMessage, TimeBoundary};
+use rocketmq_client::{
+    Admin, AdminError, MessageQueue, OffsetError, Offsets, ReceivedMessage, TimeBoundary,
+    cli_bridge::copies::ORIGINAL_ID,
+};
 use rocketmq_transport::{ErrorChain, Excerpt};
 use tokio::time::sleep;
 
@@ -22,7 +25,7 @@ use super::{
 use crate::{
     connect::client,
     error::CommandError,
-    output::{stderr, stdout},
+    output::{stderr, stdout, tally::Tally},
     signals::interrupts,
 };
 
@@ -36,6 +39,7 @@ pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
         remaining: args.count.map_or(u64::MAX, NonZeroU64::get),
         is_complete: true,
         is_static: false,
+        printed: Tally::default(),
     };
     if args.follow {
         interrupts()?.run_until_cancelled(reader.follow()).await.unwrap_or(Ok(()))?;
@@ -47,6 +51,8 @@ pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
             }
         }
     }
+    // The route does not show a stopped broker, so only the user can tell that one is missing.
+    stderr::print(&format!("read {}", reader.printed.text("from")));
     if reader.is_complete { Ok(()) } else { Err(CommandError::failed("not all messages could be read")) }
 }
 
@@ -60,6 +66,7 @@ struct Reader<'a> {
     is_complete: bool,
     /// Whether the topic is static. Known once the queues have been listed.
     is_static: bool,
+    printed: Tally,
 }
 
 /// Where and why the reading of a queue has failed.
@@ -161,6 +168,7 @@ impl Reader<'_> {
                 "the topic has no such queue to read; `rmq route` lists its queues",
             ));
         }
+        self.printed = queues.iter().map(MessageQueue::broker).collect();
         Ok(queues)
     }
 
@@ -263,14 +271,19 @@ impl Reader<'_> {
     fn is_wanted(&self, message: &ReceivedMessage) -> bool {
         let ReadMessagesArgs { id, key, tag, .. } = self.args;
         self.period.from.is_none_or(|from| message.stored_at() >= from)
-            && id.as_ref().is_none_or(|id| id == message.message_id())
+            && id
+                .as_ref()
+                .is_none_or(|id| id == message.message_id() || message.property(ORIGINAL_ID) == Some(id))
             && key.as_ref().is_none_or(|key| message.keys().any(|known| known == key))
             && tag.as_deref().is_none_or(|tag| message.tag() == Some(tag))
     }
 
     fn print(&mut self, message: &ReceivedMessage) -> Result<(), CommandError> {
         match stdout::write(&line(message, self.args.format)) {
-            Ok(()) => self.remaining -= 1,
+            Ok(()) => {
+                self.remaining -= 1;
+                self.printed.add(message.queue().broker());
+            }
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.remaining = 0,
             Err(error) => {
                 return Err(CommandError::failed(format_args!("the output cannot be written: {error}")));

@@ -42,7 +42,8 @@ pub(crate) struct ProduceArgs {
     /// [default: text]
     ///
     /// A message read from JSON gets a new id, but keeps its body, tag, keys, sharding key, flag and
-    /// application properties unless options override them.
+    /// application properties unless options override them. The lines of each sharding key keep their order,
+    /// and so do lines without a key that have the same `broker` and `queue_id`.
     ///
     /// The fields are `body` or `body_base64`, `flag`, `properties`, `tag`, `keys`, `sharding_key`,
     /// `priority`, `delay` and `delay_level`. Their names are case-insensitive. An invalid line stops the
@@ -52,8 +53,8 @@ pub(crate) struct ProduceArgs {
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,
 
-    /// With --input json, sends each message to the same broker and queue id as the original, which preserves
-    /// the order within each queue
+    /// With --input json, keeps the messages of each source queue together, even those with sharding keys.
+    /// They go to the same broker and queue id as the original, if the topic has that queue
     #[arg(long, requires = "input", conflicts_with_all = ["queue", "sharding_key", "priority", "auto_batch", "oneway"])]
     pub(crate) keep_queue: bool,
 
@@ -135,8 +136,8 @@ pub(crate) struct ProduceArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
     /// Maximum number of sends in flight; their bodies are also limited to 32 MiB in total. Only 1 preserves
-    /// the input order, so 1 is the default with --sharding-key, --queue or --input json. With
-    /// --sharding-key, a batch counts as one send
+    /// the input order, so 1 is the default with --sharding-key, --queue or --input json. It
+    /// then applies to each queue, and a batch counts as one send
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
     #[arg(default_value_ifs = ["json", "JSON", "Json"].map(|name| ("input", name, "1")))]

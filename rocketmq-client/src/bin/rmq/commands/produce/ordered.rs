@@ -1,119 +1,181 @@
-//! The only worker of a run with a sharding key. It reads the next batch while one is in flight.
+//! The only worker of a run whose input can have an order: a sharding key, a queue, or lines of JSON.
 //!
-//! It submits one batch at a time, so that no message spends its timeout behind many others.
+//! It collects consecutive messages that have a queue, and sends them in batches. It stops at the first
+//! failure of such a message, since the later ones must not overtake it.
 
-use std::{collections::VecDeque, io, sync::Arc};
+use std::{
+    io,
+    ops::ControlFlow::{self, Break, Continue},
+    sync::Arc,
+    time::Duration,
+};
 
-use rocketmq_client::{Message, PendingSend, SendError, SendErrorKind};
-use tokio::task::unconstrained;
+use rocketmq_client::{
+    MessageQueue, SendError,
+    cli_bridge::{Mutex, PlacedMessage},
+};
+use tokio::time::{Instant, timeout_at};
 
 use super::{report::event::SendEvent, worker::Worker};
-use crate::input::{json::InputMessage, lines::InputLine};
+use crate::input::{bodies::Position, json::InputMessage, lines::InputLine};
 
-/// The lines that were read and are not submitted, each with its position in the input.
-type ReadAhead = VecDeque<io::Result<(u64, InputLine)>>;
-/// A message with its position in the input.
-type Submission = (u64, Message, Result<PendingSend, SendError>);
+/// The state of the worker.
+struct OrderedRun<'a> {
+    worker: &'a Worker,
+    /// The messages that were read and are not sent yet, with their positions and their total size.
+    messages: Vec<PlacedMessage>,
+    positions: Vec<Position>,
+    bytes: usize,
+    /// When they are sent, even if the input has no further line by then.
+    deadline: Option<Instant>,
+    /// The line at which another run has to continue: no message before it is missing from its order.
+    next_line: u64,
+    /// Whether any message had an order.
+    has_order: bool,
+}
 
 impl Worker {
-    /// Sends the bodies of the input in their order, until its end.
+    /// Sends the input in its order.
     ///
     /// # Errors
     ///
     /// The input cannot be read any further.
     pub(super) async fn run_in_order(self: Arc<Self>) -> io::Result<()> {
-        let mut ahead = ReadAhead::new();
-        // Reading pauses while unsent messages are resubmitted, so that they do not pile up.
-        let mut is_repeating = false;
-        while self.gave_up.get().is_none() {
-            if ahead.is_empty() {
-                let Some(line) = self.input.next().await else { return Ok(()) };
-                ahead.push_back(line);
-            }
-            // Yielding to the scheduler here would split the batch.
-            let batch = unconstrained(self.submit_all(&mut ahead)).await?;
-            let is_in_flight = matches!(batch.first(), Some((_, _, Ok(_))));
-            let unsent = tokio::select! {
-                biased;
-                never = self.read_ahead(&mut ahead), if is_in_flight && !is_repeating => never,
-                unsent = self.report_all(batch) => unsent,
-            };
-            is_repeating = !unsent.is_empty();
-            for (seq, message) in unsent.into_iter().rev() {
-                ahead.push_front(Ok((
-                    seq,
-                    InputLine::Message(Box::new(InputMessage { message, queue: None })),
-                )));
-            }
-            // A failure pauses its key. It has been reported, so the run continues.
-            self.producer.resume_all_keys();
-            self.report.wait_for_room().await;
-        }
-        Ok(())
-    }
-
-    /// Submits the messages at the front of `ahead`. Anything else is handled when the messages before it are
-    /// reported.
-    async fn submit_all(&self, ahead: &mut ReadAhead) -> io::Result<Vec<Submission>> {
-        let mut batch = Vec::new();
-        while let Some(line) = ahead.pop_front() {
-            let (seq, message) = match line {
-                Ok((seq, InputLine::Whole(body))) => (seq, self.pattern.message(body)),
-                Ok((seq, InputLine::Message(input))) => (seq, self.pattern.apply(input.message)),
-                other if !batch.is_empty() => {
-                    ahead.push_front(other);
-                    break;
-                }
-                Ok((seq, InputLine::TooLong { bytes })) => {
-                    self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0);
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            batch.push((seq, message.clone(), self.producer.submit(message).await));
-        }
-        Ok(batch)
-    }
-
-    /// Reads lines until they fill a batch, and never returns. Cancel safe, since the input has no rate
-    /// limit.
-    async fn read_ahead(&self, ahead: &mut ReadAhead) -> ! {
-        let size = |line: &io::Result<_>| match line {
-            Ok((_, InputLine::Whole(body))) => body.len(),
-            Ok((_, InputLine::Message(input))) => {
-                let properties = input.message.properties().map(|(name, value)| name.len() + value.len());
-                input.message.body().len() + properties.sum::<usize>()
-            }
-            Ok((_, InputLine::TooLong { .. })) | Err(_) => 0,
+        let mut run = OrderedRun {
+            worker: &self,
+            messages: Vec::new(),
+            positions: Vec::new(),
+            bytes: 0,
+            deadline: None,
+            next_line: 1,
+            has_order: false,
         };
-        let mut bytes: usize = ahead.iter().map(size).sum();
-        while ahead.len() < MAX_MESSAGES
-            && bytes < MAX_BYTES
-            && let Some(line) = self.input.next().await
-        {
-            bytes += size(&line);
-            ahead.push_back(line);
+        let ended = run.send_all().await;
+        if !matches!(ended, Ok(Continue(()))) {
+            self.halted.get_or_init(|| self.input.end());
         }
-        std::future::pending().await
+        if run.has_order && self.input.len().is_none() {
+            self.next_line.get_or_init(|| run.next_line);
+        }
+        ended.map(drop)
     }
 
-    /// Waits for the messages and reports them. Returns those that were not sent because an earlier one has
-    /// failed.
-    async fn report_all(&self, batch: Vec<Submission>) -> Vec<(u64, Message)> {
-        let mut unsent = Vec::new();
-        for (seq, message, submitted) in batch {
-            match async { submitted?.await }.await {
-                Err(error) if matches!(error.kind(), SendErrorKind::KeyPaused { .. }) => {
-                    unsent.push((seq, message))
-                }
-                ended => self.report_send(seq, message.body().len(), &ended),
-            }
+    /// The queue that keeps the order of `input`. `None` if it has no order.
+    async fn queue_in_order(&self, input: &InputMessage) -> Result<Option<MessageQueue>, SendError> {
+        if let Some(queue) = self.kept_queue(input).await?.or_else(|| self.options.queue.clone()) {
+            return Ok(Some(queue));
         }
-        unsent
+        match (self.sender.queue_of_key(&input.message).await?, &input.source) {
+            (None, Some(source)) => self.sender.queue_like(&source.broker, source.id).await.map(Some),
+            (queue, _) => Ok(queue),
+        }
     }
 }
 
-/// The default size of a batch.
-const MAX_MESSAGES: usize = 256;
-/// Stop reading ahead at this many body bytes: half the batch size limit, leaving space for properties.
-const MAX_BYTES: usize = 64 << 10;
+impl OrderedRun<'_> {
+    /// Breaks if a message that was read is not stored, and nothing may follow it.
+    async fn send_all(&mut self) -> io::Result<ControlFlow<()>> {
+        let input = &self.worker.input;
+        loop {
+            let next = match self.deadline {
+                Some(deadline) => timeout_at(deadline, input.next()).await,
+                None => Ok(input.next().await),
+            };
+            let flow = match next {
+                Ok(Some(Ok((position, line)))) => self.add(position, line).await,
+                Ok(Some(Err(error))) => {
+                    // The run ends either way, and `next_line` tells where.
+                    _ = self.flush().await;
+                    return Err(error);
+                }
+                Ok(None) => return Ok(self.flush().await),
+                Err(_) => self.flush().await,
+            };
+            if flow.is_break() {
+                return Ok(flow);
+            }
+        }
+    }
+
+    async fn add(&mut self, position: Position, line: InputLine) -> ControlFlow<()> {
+        let worker = self.worker;
+        let input = match worker.message(line) {
+            Ok(input) => input,
+            Err(bytes) => {
+                self.flush_before(position).await?;
+                self.has_order = true;
+                worker.report.add(&SendEvent::too_long(position.seq, bytes, worker.budget), 0);
+                return Break(());
+            }
+        };
+        let queue = worker.queue_in_order(&input).await;
+        self.has_order |= !matches!(queue, Ok(None));
+        let InputMessage { message, is_copy, .. } = input;
+        match queue {
+            Ok(Some(queue)) if worker.transaction.is_none() => {
+                self.push(position, PlacedMessage { message, queue, is_copy }).await
+            }
+            Ok(queue) => {
+                self.flush_before(position).await?;
+                let has_order = queue.is_some();
+                if !worker.send(position.seq, message, queue).await && has_order {
+                    return Break(());
+                }
+                self.next_line = position.line + 1;
+                worker.report.wait_for_room().await;
+                Continue(())
+            }
+            Err(error) => {
+                self.flush_before(position).await?;
+                worker.report_send(position.seq, 0, &Err(error));
+                Break(())
+            }
+        }
+    }
+
+    async fn push(&mut self, position: Position, placed: PlacedMessage) -> ControlFlow<()> {
+        let input = &self.worker.input;
+        let message = &placed.message;
+        self.bytes += message.body().len() + message.properties().map(|(_, it)| it.len()).sum::<usize>();
+        self.messages.push(placed);
+        self.positions.push(position);
+        if self.deadline.is_none() && input.can_stall() {
+            self.deadline = Some(Instant::now() + LINGER);
+        }
+        if self.messages.len() >= MAX_MESSAGES || self.bytes >= MAX_BYTES || input.is_paced() {
+            self.flush().await?;
+        }
+        Continue(())
+    }
+
+    async fn flush_before(&mut self, position: Position) -> ControlFlow<()> {
+        self.flush().await?;
+        self.next_line = position.line;
+        Continue(())
+    }
+
+    /// Sends the collected messages. Breaks unless all are stored.
+    async fn flush(&mut self) -> ControlFlow<()> {
+        let Self { worker, messages, positions, .. } = self;
+        let Some(last) = positions.last() else { return Continue(()) };
+        let stored = Mutex::new(vec![false; messages.len()]);
+        let ended = |index: usize, outcome: Result<_, _>| {
+            stored.lock()[index] = outcome.is_ok();
+            worker.report_send(positions[index].seq, messages[index].message.body().len(), &outcome);
+        };
+        worker.sender.send(messages, &worker.stop, ended).await;
+        let missing = stored.into_inner().iter().position(|is_stored| !is_stored);
+        self.next_line = missing.map_or(last.line + 1, |index| positions[index].line);
+        messages.clear();
+        positions.clear();
+        (self.bytes, self.deadline) = (0, None);
+        worker.report.wait_for_room().await;
+        if missing.is_some() { Break(()) } else { Continue(()) }
+    }
+}
+
+/// The limits of what is collected. They are high enough to give each of many queues a large request.
+const MAX_MESSAGES: usize = 8_192;
+const MAX_BYTES: usize = 16 << 20;
+/// How long a line of a pipe waits for more.
+const LINGER: Duration = Duration::from_millis(50);

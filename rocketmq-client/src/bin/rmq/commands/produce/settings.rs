@@ -13,7 +13,7 @@ use super::{
     args::{CompressArg, DuplicatesArg, HeaderArg, ProduceArgs, QueueArg, TransactionArg, UnreachableArg},
     report::stats::SendMode,
 };
-use crate::{connect, error::CommandError, input::lines::MAX_BODY_BYTES};
+use crate::{connect, error::CommandError, input::lines::MAX_BODY_BYTES, output::OutputFormat};
 
 /// The settings of a run.
 pub(super) struct ProduceSettings {
@@ -23,7 +23,7 @@ pub(super) struct ProduceSettings {
     pub(super) transaction: Option<TransactionArg>,
     pub(super) budget: Duration,
     pub(super) mode: SendMode,
-    pub(super) submits: bool,
+    pub(super) is_ordered: bool,
     attempts: Option<u32>,
     attempt_timeout: Duration,
     when_unreachable: WhenUnreachable,
@@ -63,7 +63,7 @@ impl ProduceSettings {
             transaction: args.transaction,
             budget: args.sending.timeout,
             mode: if args.sending.oneway { SendMode::Oneway } else { SendMode::Acknowledged },
-            submits: submits(args),
+            is_ordered: is_ordered(args),
             attempts: args.sending.attempts.0,
             attempt_timeout: args.sending.attempt_timeout.unwrap_or(Duration::MAX),
             when_unreachable: match args.sending.when_unreachable {
@@ -117,11 +117,11 @@ impl ProduceSettings {
     }
 }
 
-/// Whether the order of a sharding key is to be kept, and its messages can share requests.
-fn submits(args: &ProduceArgs) -> bool {
-    let is_delayed = args.delay.is_some() || args.delay_level.is_some();
-    let is_alone = is_delayed || args.compress.is_some() || args.transaction.is_some() || args.sending.oneway;
-    args.sharding_key.is_some() && args.sending.concurrency == 1 && args.sending.period.is_none() && !is_alone
+/// Whether the input can have an order, and no option gives it up.
+fn is_ordered(args: &ProduceArgs) -> bool {
+    let has_order =
+        args.sharding_key.is_some() || args.queue.is_some() || args.input == Some(OutputFormat::Json);
+    has_order && args.sending.concurrency == 1 && !args.sending.oneway
 }
 
 /// The parts that all messages have in common: everything but the body.

@@ -2,16 +2,17 @@
 
 use std::{
     io,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Once, OnceLock},
     time::Duration,
 };
 
 use rocketmq_client::{
     Message, MessageQueue, Producer, RouteErrorKind, SendError, SendErrorKind, SendOptions, SendReceipt,
-    SendStatus,
+    SendStatus, cli_bridge::OrderedSender,
 };
-use rocketmq_transport::Stage;
+use rocketmq_transport::{Excerpt, Stage};
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     args::TransactionArg,
@@ -22,9 +23,13 @@ use super::{
     },
     settings::MessagePattern,
 };
-use crate::input::{
-    bodies::{Input, InputEnd},
-    lines::InputLine,
+use crate::{
+    input::{
+        bodies::{Input, InputEnd, Position},
+        json::InputMessage,
+        lines::InputLine,
+    },
+    output::stderr,
 };
 
 /// A worker. All workers of a run share one value.
@@ -36,14 +41,23 @@ pub(super) struct Worker {
     pub(super) transaction: Option<TransactionArg>,
     pub(super) budget: Duration,
     pub(super) mode: SendMode,
-    /// Whether the messages are submitted, and so sent in ordered batches.
-    pub(super) submits: bool,
+    /// Whether the run keeps the order of its input. It then has one worker.
+    pub(super) is_ordered: bool,
+    pub(super) sender: OrderedSender,
+    /// Set with `--keep-queue`. It limits the note about missing queues to one.
+    pub(super) keep_queue: Option<Once>,
     pub(super) input: Input,
     pub(super) report: ReportBuffer,
     /// Limits the body bytes in flight to [`MAX_IN_FLIGHT_BYTES`], with one permit per byte.
     pub(super) room: Semaphore,
     /// Set once the input was ended because no name server answers.
     pub(super) gave_up: OnceLock<InputEnd>,
+    /// Cancelled if messages that were read ahead are not to be sent.
+    pub(super) stop: CancellationToken,
+    /// Set once an ordered run has ended its input, because a message was not stored.
+    pub(super) halted: OnceLock<InputEnd>,
+    /// Set at the end of an ordered run: the line of the file at which another run has to continue.
+    pub(super) next_line: OnceLock<u64>,
 }
 
 impl Worker {
@@ -53,15 +67,13 @@ impl Worker {
     ///
     /// The input cannot be read any further.
     pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
-        while let Some((seq, line)) = self.input.next().await.transpose()? {
-            match line {
-                InputLine::Whole(body) => self.send(seq, self.pattern.message(body), None).await,
-                InputLine::Message(input) => {
-                    self.send(seq, self.pattern.apply(input.message), input.queue).await
-                }
-                InputLine::TooLong { bytes } => {
-                    self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0);
-                }
+        while let Some((Position { seq, .. }, line)) = self.input.next().await.transpose()? {
+            match self.message(line) {
+                Ok(input) => match self.kept_queue(&input).await {
+                    Ok(queue) => _ = self.send(seq, input.message, queue).await,
+                    Err(error) => self.report_send(seq, 0, &Err(error)),
+                },
+                Err(bytes) => self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0),
             }
             if self.report.lists_all() {
                 self.report.wait_for_room().await;
@@ -70,7 +82,37 @@ impl Worker {
         Ok(())
     }
 
-    async fn send(&self, seq: u64, message: Message, queue: Option<MessageQueue>) {
+    /// The message for `line`, or the length of a line that is too long.
+    pub(super) fn message(&self, line: InputLine) -> Result<InputMessage, u64> {
+        match line {
+            InputLine::Whole(body) => {
+                Ok(InputMessage { message: self.pattern.message(body), source: None, is_copy: false })
+            }
+            InputLine::Message(input) => {
+                Ok(InputMessage { message: self.pattern.apply(input.message), ..*input })
+            }
+            InputLine::TooLong { bytes } => Err(bytes),
+        }
+    }
+
+    /// The queue that `--keep-queue` selects.
+    pub(super) async fn kept_queue(&self, input: &InputMessage) -> Result<Option<MessageQueue>, SendError> {
+        let (Some(note), Some(source)) = (&self.keep_queue, &input.source) else { return Ok(None) };
+        let queue = self.sender.queue_like(&source.broker, source.id).await?;
+        if (queue.broker(), queue.id()) != (&*source.broker, source.id) {
+            note.call_once(|| {
+                stderr::print(&format!(
+                    "note: the topic has no queue {} at {}; each such queue is replaced by one other",
+                    source.id,
+                    Excerpt::name(&source.broker)
+                ));
+            });
+        }
+        Ok(Some(queue))
+    }
+
+    /// Sends a message and reports it. Returns whether it has succeeded.
+    pub(super) async fn send(&self, seq: u64, message: Message, queue: Option<MessageQueue>) -> bool {
         let mut options = self.options.clone();
         options.queue = queue.or(options.queue);
         let bytes = message.body().len();
@@ -80,19 +122,24 @@ impl Worker {
         if let Some(end) = self.transaction {
             let ended = self.send_in_transaction(message, options, end).await;
             self.give_up_without_name_server(&ended);
-            return report.add(&SendEvent::of_transaction(seq, &ended), bytes);
+            report.add(&SendEvent::of_transaction(seq, &ended), bytes);
+            return ended.is_ok_and(|ended| ended.end.is_ok());
         }
         match self.mode {
             SendMode::Acknowledged => {
-                self.report_send(seq, bytes, &self.producer.send_with(message, options).await);
+                let ended = self.producer.send_with(message, options).await;
+                self.report_send(seq, bytes, &ended);
+                ended.is_ok()
             }
             SendMode::Oneway => match self.producer.send_oneway(message).await {
                 Ok(receipt) if !report.lists_all() => {
                     report.add_success(bytes, receipt.stage_clock().elapsed());
+                    true
                 }
                 ended => {
                     self.give_up_without_name_server(&ended);
                     report.add(&SendEvent::oneway(seq, &ended), bytes);
+                    ended.is_ok()
                 }
             },
         }

@@ -26,6 +26,7 @@ pub(super) fn complete(
             given.into()
         }
         (Some(given), _) => given.into(),
+        (None, stored) if !given.uses_environment => stored?.ok_or("`access_key` is missing")?,
         (None, stored) => stored?.ok_or("`access_key` is missing, so pass --access-key")?,
     };
     let file = table.remove("secret_key_file").filter(|file| !file.is_null());
@@ -58,6 +59,9 @@ fn secret_key(stored: Result<Option<Value>, String>, given: &AccessKeys<'_>) -> 
         (None, Ok(None)) => "there is no `secret_key` for this access key".to_owned(),
         (None, Err(problem)) => problem,
     };
+    if !given.uses_environment {
+        return Err(problem);
+    }
     Err(format!("{problem}; --secret-key-file or {SECRET_KEY_VARIABLE} can give the secret key"))
 }
 

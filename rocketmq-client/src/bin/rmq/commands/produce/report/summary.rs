@@ -20,6 +20,8 @@ pub(crate) struct RunEnd {
     pub(crate) interrupted: bool,
     /// The number of messages whose send was not started, if it is known.
     pub(crate) not_started: Option<u64>,
+    /// The line at which to continue a file that has an order, unless all of it was sent.
+    pub(crate) continue_at_line: Option<u64>,
     /// The sends that ended without a response which may still come.
     pub(crate) in_flight: Option<InFlightSnapshot>,
     pub(crate) unconfirmed: Option<UnconfirmedCommits>,
@@ -44,6 +46,8 @@ pub(crate) struct RunSummary {
     interrupted: bool,
     /// Null if the number is not known.
     not_started: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    continue_at_line: Option<u64>,
     #[serde(flatten)]
     bytes: SucceededBytes,
     elapsed_us: u64,
@@ -127,6 +131,7 @@ impl RunSummary {
             certainty: stats.certainties.iter().map(|(certainty, count)| (*certainty, *count)).collect(),
             interrupted: end.interrupted,
             not_started: end.not_started,
+            continue_at_line: end.continue_at_line,
             bytes,
             elapsed_us: micros(end.elapsed),
             rate_per_s: (rate * 10.0).round() / 10.0,
@@ -179,6 +184,9 @@ impl fmt::Display for RunSummary {
             (true, None) => f.write_str("\ninterrupted; the rest of the input was not sent")?,
             (false, _) => {}
         }
+        if let Some(line) = self.continue_at_line {
+            write!(f, "\ncontinue at line {line}, as with `tail -n +{line} FILE | rmq produce --file -`")?;
+        }
         match &self.in_flight {
             Some(in_flight) => write!(f, "\n{in_flight}"),
             None => Ok(()),
@@ -207,7 +215,14 @@ mod tests {
     use super::*;
 
     fn end(elapsed: Duration) -> RunEnd {
-        RunEnd { elapsed, interrupted: false, not_started: Some(0), in_flight: None, unconfirmed: None }
+        RunEnd {
+            elapsed,
+            interrupted: false,
+            not_started: Some(0),
+            continue_at_line: None,
+            in_flight: None,
+            unconfirmed: None,
+        }
     }
 
     #[test]

@@ -1,0 +1,151 @@
+//! What must hold before a copy starts, and before it counts as complete.
+
+use std::{error::Error, fmt::Display, time::Duration};
+
+use rocketmq_client::{
+    Admin, AdminError, Client, GroupQueue, MessageQueue, Offsets, OffsetsError, TopicBroker,
+    cli_bridge::copies::{qualified, retry_topics},
+};
+use rocketmq_transport::Excerpt;
+
+use crate::{error::CommandError, output::stderr};
+
+/// The source or the target, with its route at the start.
+pub(super) struct Topic<'a> {
+    pub(super) client: &'a Client,
+    pub(super) name: &'a str,
+    pub(super) brokers: Vec<TopicBroker>,
+    pub(super) offsets: Offsets,
+    admin: Admin,
+}
+
+impl<'a> Topic<'a> {
+    /// Looks up the route. Fails if a master is missing: the source would be incomplete, and the target would
+    /// get messages in other queues than in the last run.
+    pub(super) async fn find(
+        side: &str,
+        client: &'a Client,
+        name: &'a str,
+        timeout: Duration,
+    ) -> Result<Self, CommandError> {
+        let admin = client.admin().timeout(timeout);
+        let route = admin.route_listing(name).await.map_err(|error| match error {
+            AdminError::InvalidTopic(_) => CommandError::usage(format_args!("the {side}: {error}")),
+            _ => failed(side, error),
+        })?;
+        stderr::warn_if_partial(&route);
+        if let Some(broker) = route.entries.iter().find(|broker| broker.master.is_none()) {
+            return Err(failed(side, format_args!("broker {} has no master", Excerpt::name(&broker.name))));
+        }
+        Ok(Self { client, name, brokers: route.entries, offsets: client.offsets().timeout(timeout), admin })
+    }
+}
+
+/// The error for a failure at `side`.
+pub(super) fn failed(side: &str, error: impl Display) -> CommandError {
+    CommandError::failed(format_args!("the {side}: {error}"))
+}
+
+pub(super) async fn before_start(from: &Topic<'_>, to: &Topic<'_>, group: &str) -> Result<(), CommandError> {
+    if is_same(from, to).await {
+        return Err(CommandError::usage("the source and the target are the same topic"));
+    }
+    if let Some(broker) = from.brokers.iter().find(|it| !it.is_readable || it.read_queues < it.write_queues) {
+        let name = Excerpt::name(&broker.name);
+        return Err(failed("source", format_args!("broker {name} has queues that are closed for reading")));
+    }
+    // Not every server or account can list the members.
+    match from.admin.describe_group(group).await {
+        Ok(found) if !found.members.is_empty() => Err(CommandError::failed(format_args!(
+            "the group has a running member, {}, which would miss what is copied; stop it, or choose another \
+             group",
+            Excerpt::name(&found.members[0].id)
+        ))),
+        Err(error @ AdminError::InvalidGroup) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+async fn is_same(from: &Topic<'_>, to: &Topic<'_>) -> bool {
+    if qualified(from.client, from.name) != qualified(to.client, to.name) {
+        return false;
+    }
+    for broker in &from.brokers {
+        let Some(namesake) = to.brokers.iter().find(|it| it.name == broker.name) else { continue };
+        // Through a proxy, the same broker has another address.
+        if namesake.master == broker.master || has_same_message(from, to, broker).await {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether both topics end a queue of `broker` with the same record. A copy has another offset id.
+async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker) -> bool {
+    let mut queues = from.offsets.queues(from.name).await.unwrap_or_default();
+    queues.retain(|queue| queue.broker() == broker.name);
+    let ends = from.offsets.latest(queues).await;
+    let Some((queue, end)) =
+        ends.iter().find_map(|(queue, end)| Some((queue, *end.ok().filter(|it| **it > 0)?)))
+    else {
+        return false;
+    };
+    let last = async |topic: &Topic<'_>| {
+        let queue = MessageQueue::new(topic.name, queue.broker(), queue.id());
+        let message =
+            topic.admin.read_queue(&queue, end - 1).await.ok()?.messages.into_iter().next()?.ok()?;
+        Some((message.offset_message_id(), message.stored_at()))
+    };
+    let (original, other) = tokio::join!(last(from), last(to));
+    original.is_some() && original == other
+}
+
+/// Fails if `group` has retries that it has not consumed. Its offsets in the topic have passed those
+/// messages, so they were not copied.
+pub(super) async fn no_retries_wait(from: &Topic<'_>, group: &str) -> Result<(), CommandError> {
+    let copied = qualified(from.client, from.name);
+    for topic in retry_topics(from.client, group, from.name).iter().filter(|topic| **topic != copied) {
+        let name = Excerpt::name(topic);
+        let count = count_waiting(from, group, topic).await.map_err(|error| {
+            CommandError::failed(format_args!("the group's retries in {name} cannot be counted: {error}"))
+        })?;
+        if count > 0 {
+            return Err(CommandError::failed(format_args!(
+                "{count} retries of the group still wait in {name}, and were not copied; let the group's \
+                 service handle them, or copy that topic too"
+            )));
+        }
+    }
+    Ok(())
+}
+
+async fn count_waiting(from: &Topic<'_>, group: &str, topic: &str) -> Result<i64, Box<dyn Error>> {
+    let route = match from.admin.route(topic).await {
+        Err(AdminError::TopicNotFound(_)) => return Ok(0),
+        // With `enableRetryTopicV2`, the name has a `+`, which only brokers may use.
+        Err(AdminError::InvalidTopic(_)) => {
+            let Ok(found) = from.admin.describe_group(group).await else { return Ok(0) };
+            let queues = found.queues().filter(|it| qualified(from.client, it.queue.topic()) == topic);
+            return Ok(queues.filter_map(GroupQueue::lag).sum());
+        }
+        route => route?,
+    };
+    let of_broker =
+        |it: TopicBroker| (0..it.read_queues).map(move |id| MessageQueue::new(topic, &*it.name, id));
+    let queues = Vec::from_iter(route.into_iter().flat_map(of_broker));
+    Ok(unread(&from.offsets, group, &from.offsets.latest(queues).await.into_complete()?).await?)
+}
+
+/// The number of offsets before `ends` that `group` has not passed.
+pub(super) async fn unread(
+    offsets: &Offsets,
+    group: &str,
+    ends: &[(MessageQueue, i64)],
+) -> Result<i64, OffsetsError> {
+    let ends = Vec::from_iter(ends.iter().filter(|(_, end)| *end > 0));
+    let queues = || Vec::from_iter(ends.iter().map(|(queue, _)| queue.clone()));
+    let (firsts, committed) = tokio::join!(offsets.earliest(queues()), offsets.committed(group, queues()));
+    let starts = firsts.into_complete()?.into_iter().zip(committed.into_complete()?);
+    let starts = starts.map(|((_, first), (_, committed))| first.max(committed.unwrap_or(0)));
+    Ok(starts.zip(ends).map(|(start, (_, end))| (end - start).max(0)).sum())
+}
