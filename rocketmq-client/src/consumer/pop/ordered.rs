@@ -397,11 +397,13 @@ impl<'a> OrderedQueue<'a> {
         let is_with_broker = |record: &LeasedRecord| {
             !record.is_valid(Instant::now()) || matches!(record.outcome().1, Outcome::Retry(_))
         };
+        let mut has_failed = false;
         while let Some(record) = self.unsettled.last() {
             // The status shows the last offer as the place where the queue waits. It is set again here,
             // because it was cleared if an early poll came before this call.
             self.progress.lock().first_unfinished = self.offered.first_offset;
             if timeout(RECHECK, record.ended()).await.is_ok() {
+                has_failed |= matches!(record.outcome().1, Outcome::Retry(_));
                 self.unsettled.pop();
             } else if self.unsettled.iter().all(is_with_broker) {
                 // A retry can be hours away, so poll the blocked queue in case its offset was reset.
@@ -409,7 +411,8 @@ impl<'a> OrderedQueue<'a> {
             }
             // After a timeout with an ack or a release on its way, the wait for the same record goes on.
         }
-        self.show_progress(None);
+        // A failed message stays in the status until the next response, which normally brings it again.
+        self.show_progress(self.offered.first_offset.filter(|_| has_failed));
     }
 
     /// Whether all handlers are busy, and none has taken a message for [`HANG_TIMES`] invisible times.
