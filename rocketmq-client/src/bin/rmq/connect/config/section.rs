@@ -99,7 +99,7 @@ pub(super) const CREDENTIALS: &str = "credentials";
 const MAX_LISTED: usize = 20;
 const NAME_SERVERS: [&str; 2] = ["namesrv", "namesrv_url"];
 /// The keys of `ClientConfig`. A test compares them with those that it accepts.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "namesrv",
     "namesrv_url",
     "address_map",
@@ -110,6 +110,7 @@ const KEYS: [&str; 12] = [
     CREDENTIALS,
     "tls",
     "trace_topic",
+    "key_hold",
     "max_reads_per_broker",
     "transport",
 ];
