@@ -31,7 +31,7 @@ struct Incident {
 }
 
 const HEALTHY: Incident = Incident { name: "", plant: || (), first: None, says: &[], never: &[] };
-const UNHEALTHY: Option<(&str, &str)> = Some(("broker", "a broker is unhealthy"));
+const UNHEALTHY: Option<(&str, &str)> = Some(("broker", "broker_unhealthy"));
 const MISSING: Incident = Incident {
     first: Some(("broker", "broker_left_with_backlog")),
     says: &["unread messages at b of group billing: 1 warning"],

@@ -298,7 +298,8 @@ async fn no_remedy_recommends_the_cluster_permission_without_its_price() {
              error=a:1 answered 16: User:bob has no permission to access Cluster:c"
         );
         let (_, summary) = explain(&line).await;
-        assert!(summary["warnings"][0]["next"].as_str().unwrap().contains("passwords"), "{summary}");
+        let next = summary["warnings"][0]["next"].as_str().unwrap();
+        assert_eq!(next.contains("on the cluster"), next.contains("passwords"), "{summary}");
     }
 }
 

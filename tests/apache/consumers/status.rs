@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
 use rocketmq_client::{
     AdminError, BrokerSelection, Client, EmbeddedBroker, Message, MessageQueue, PopConsumer, PullConsumer,
-    ReceiveError, SendOptions, TopicOptions, TopicPermission,
+    ReceiveError, SendOptions, TopicChange, TopicPermission,
 };
 use rocketmq_tests::apache::Cluster;
 use rocketmq_transport::{Code, Request, Transport, TransportConfig};
@@ -91,10 +91,10 @@ async fn assert_outlived(client: Client, real: Option<&Cluster>) {
     readers.receive_until(0, 0).await;
 
     let permit = async |permission, perm| {
-        let mut options = TopicOptions::from(NonZeroU16::MIN);
-        options.permission = permission;
+        let mut change = TopicChange::default();
+        change.permission = Some(permission);
         let brokers = BrokerSelection::Named(vec![first.name.clone()]);
-        admin.create_topic("closed", options, &brokers).await.expect("a running broker");
+        admin.update_topic("closed", change, &brokers).await.expect("a running broker");
         if let Some(cluster) = real {
             let changed =
                 cluster.wait_for_route("closed", |it| it.broker_name != *first.name || it.perm == perm);

@@ -91,13 +91,14 @@ async fn rmq_takes_nothing_from_a_running_group_while_it_does_not_ack() {
     // The consumer has started, but requests no messages until the first `receive`.
     let consumer = case.started(case.consumer(&case.client())).await;
     let (sent, name) = (case.send(5).await, &case.name);
+    let committed = case.committed().await;
     for options in ["--count 10", "--filter other --idle-timeout 1"] {
         let line = format!("consume -t {name} -g {name} --mode pull --ack none {options}");
         let mut command = Command::from(rmq::command());
         command.args(line.split(' ')).args(["--namesrv", &cluster().namesrv().to_string()]);
         let ended = timeout(PATIENCE, command.kill_on_drop(true).output()).await.unwrap().unwrap();
         assert!(ended.status.success(), "{ended:?}");
-        assert_eq!(case.committed().await, [Some(0); 2], "{options}");
+        assert_eq!(case.committed().await, committed, "{options}");
     }
     case.receive_all(&consumer, &sent).await;
 }

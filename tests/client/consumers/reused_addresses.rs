@@ -308,7 +308,12 @@ async fn a_broker_with_both_names_of_ours_is_not_read_if_it_lacks_our_message_or
         cluster.brokers().broker_mut("a").is_unlisted = true;
         cluster.brokers().queue(&queue(0)).records.clear();
         cluster.fill(&queue(0), 50);
-        host.path().redirects.retain(|address, _| *address == "ns:1" && !is_name_server_up);
+        if is_name_server_up {
+            // During the backoff after a failed dial, the name server would still count as down.
+            host.path().redirects.remove("ns:1");
+            sleep(10 * SECOND).await;
+        }
+        host.path().redirects.retain(|address, _| *address == "ns:1");
         let foreign = ack_all(&consumer, MINUTE).await.len();
         let case = format!("{is_member} {read_before} {is_name_server_up}");
         assert_eq!([foreign, cluster.committed(0)], [0, read_before], "{case}");
