@@ -50,6 +50,8 @@ async fn the_messages_of_a_quiet_topic_are_not_read_again() {
         let case = &cases(cluster, name, 1, &[Kind::Group])[0];
         let (client, looks) = counting_pulls(cluster, case, |pull| pull["maxMsgNums"] == "1");
         let consumer = case.started(case.consumer(&client)).await;
+        // The start has looked for the first message of the empty queue.
+        looks.store(0, Relaxed);
         for _ in 0..4 {
             case.receive_all(&consumer, &case.send(1).await).await;
             sleep(Duration::from_millis(5_500)).await;
