@@ -17,8 +17,6 @@ mod group_options;
 mod groups;
 mod handle;
 mod listing;
-#[cfg(feature = "cli")]
-pub(crate) mod member_kinds;
 mod outcome;
 mod read_queue;
 pub(crate) mod recover;

@@ -8,17 +8,13 @@ pub mod table;
 pub mod wrap;
 
 pub use std::sync::MutexGuard;
+use std::time::Duration;
 
-pub use crate::admin::member_kinds::{MemberKind, member_kinds, pop_retry_topics};
-pub use crate::consumer::members::visit::Visitor;
+pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
 pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{
-    client::Client,
-    compatibility::Feature,
-    consumer::{MessageFilter, members::visit},
-    observe::command,
-    protocol::consume::pull,
-    runtime::sync,
+    client::Client, compatibility::Feature, consumer::members::visit, observe::command,
+    protocol::consume::pull, runtime::sync,
 };
 
 /// The remark with which a broker refuses to let another group pull a retry topic.
@@ -52,15 +48,14 @@ pub fn map_commands(text: &str, change: impl Fn(&str) -> String) -> String {
     command::map_commands(text, change)
 }
 
-/// Says why a member of `group` or the `visitor` would wait for the other, if the visitor read `topic`.
-pub async fn member_conflict(
-    client: &Client,
-    group: &str,
-    topic: &str,
-    filter: &MessageFilter,
-    visitor: Visitor,
-) -> Option<String> {
-    visit::conflict(&client.0, group, topic, filter, visitor).await
+/// Asks the other members of `group` at the brokers of `topics` how they read.
+pub async fn running_members(client: &Client, group: &str, topics: &[String]) -> RunningMembers {
+    RunningMembers::ask(&client.0, group, topics).await
+}
+
+/// The id of another member of `group`, if a broker of `topic` lists one in time.
+pub async fn other_member(client: &Client, group: &str, topic: &str, timeout: Duration) -> Option<String> {
+    visit::list(&client.0, group, &[topic.to_owned()], timeout).await.into_keys().next()
 }
 
 /// The version-dependent broker features that `rmq doctor` reports, each with the release that introduced it.

@@ -36,6 +36,12 @@ pub fn qualified(client: &Client, name: &str) -> String {
     client.namespace().qualify(name).into_owned()
 }
 
+/// Whether brokers accept `name` for a group of `client`.
+#[must_use]
+pub fn is_group(client: &Client, name: &str) -> bool {
+    validate::is_group(&qualified(client, name))
+}
+
 /// The topics in which the retries of `group` for `topic` can wait: that of its members, and the two of POP.
 #[must_use]
 pub fn retry_topics(client: &Client, group: &str, topic: &str) -> [String; 3] {

@@ -1,12 +1,12 @@
 //! `rmq consume` with bodies that are far longer than they are stored.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rocketmq_client::{Compression, CompressionFormat, EmbeddedBroker, Message, Producer};
 use tokio::io::AsyncReadExt as _;
 
-use crate::process::{command, rmq};
+use crate::process::{command, peak_kib, rmq};
 
 /// A broker with compressed bodies of these lengths in one queue.
 async fn broker(lengths: &[usize]) -> EmbeddedBroker {
@@ -48,10 +48,9 @@ async fn a_gibibyte_of_compressed_bodies_takes_the_process_less_than_100_mib() {
     for mode in ["pull", "pop"] {
         let mut process = command(line(&broker, mode).split(' ')).spawn().unwrap();
         process.stdout.as_mut().unwrap().read_exact(&mut vec![0; 16 * (4 << 20)]).await.unwrap();
-        let status = fs::read_to_string(format!("/proc/{}/status", process.id().unwrap())).unwrap();
-        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
+        let peak = peak_kib(&process);
         println!("{mode}: {peak} KiB");
-        assert!(peak.parse::<u64>().unwrap() < 100 << 10);
+        assert!(peak < 100 << 10);
         process.kill().await.unwrap();
     }
 }

@@ -2,12 +2,17 @@
 
 use std::{fs, time::Duration};
 
-use rocketmq_client::{CompressionFormat, EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition};
+use rocketmq_client::{
+    CompressionFormat, EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition, SendOptions,
+};
 use rocketmq_transport::{Code, Fields, Header, Request, RequestDeadline, Transport, TransportConfig};
+use tokio::time::timeout;
 
 use crate::{
     fixtures::file_in,
-    orders::{self, ORDERS, clear_faults, client, count_in_order, set_fault, struck},
+    orders::{
+        self, ORDERS, clear_faults, client, count_in_order, count_requests, requests, set_fault, struck,
+    },
     process::{PATIENCE, ProcessOutput, RunningProcess, command, rmq, until},
     stub_broker::StubBroker,
 };
@@ -32,8 +37,9 @@ async fn one_queue() -> EmbeddedBroker {
 #[tokio::test]
 async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     let (source, target, line) = clusters(200).await;
-    set_fault(&source, "code=11,delay=1");
-    set_fault(&target, "code=310,delay=1");
+    for cluster in [&source, &target] {
+        count_requests(cluster);
+    }
     let ended = rmq(&line).await;
     assert_eq!((ended.code, &*ended.err), (Some(0), ""));
     assert!(
@@ -42,8 +48,9 @@ async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     );
     assert!(ended.out.contains("stored 20000 messages: "), "{ended:?}");
     assert_eq!((count_in_order(&target, "t"), target.stored_count("t")), (20_000, 20_000));
-    let (pulls, sends) = (struck(&source), struck(&target));
-    assert!(pulls > 0 && sends > 0 && pulls + sends <= 20_000 / 20, "{pulls} pulls, {sends} sends");
+    let requests = [&source, &target].map(requests);
+    println!("{requests:?} requests for 20,000 messages");
+    assert!(!requests.contains(&0) && requests[0] + requests[1] <= 20_000 / 20, "{requests:?}");
 
     orders::store(&source, 200..201).await;
     for read in [ORDERS, 0] {
@@ -51,6 +58,26 @@ async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
         assert!(ended.code == Some(0) && ended.out.starts_with(&format!("read {read} ")), "{ended:?}");
     }
     assert_eq!((count_in_order(&target, "t"), target.stored_count("t")), (20_100, 20_100));
+}
+
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+#[tokio::test]
+#[cfg_attr(target_os = "linux", ignore = "long: tests/run has it")]
+async fn the_memory_of_a_copy_does_not_grow_with_the_topic() {
+    let start = || EmbeddedBroker::builder().topic("t", 4).max_retained_bytes(1 << 30).start();
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    let producer = client(&source).producer("shop").timeout(PATIENCE).build().unwrap();
+    let batch = vec![Message::new("t", vec![b'x'; 64 << 10]); 32];
+    for _ in 0..160 {
+        producer.send_batch(&batch, SendOptions::default()).await.unwrap();
+    }
+    let running = RunningProcess::start(&format!("{} --follow", copy_line(&source, &target)));
+    for quarter in 1..=4 {
+        until(|| target.stored_count("t") >= quarter * 1_280).await;
+        let peak = running.peak_kib();
+        println!("{peak} KiB after {} MiB", quarter * 80);
+        assert!(peak < 160 << 10);
+    }
 }
 
 #[tokio::test]
@@ -216,6 +243,21 @@ async fn a_services_group_gets_the_rest_and_fails_while_it_runs_or_has_retries()
     assert_eq!(rmq(&line.replace("-t t", "-t %RETRY%mover")).await.code, Some(0));
     assert_eq!(target.stored("%RETRY%mover")[0].properties["RETRY_TOPIC"], "t");
     assert_eq!(rmq(&line).await.code, Some(0));
+}
+
+#[tokio::test]
+async fn a_copy_ends_when_a_service_joins_its_group_and_needs_no_admin_permission_to_see_that() {
+    let (source, target, line) = clusters(1).await;
+    // This request lists a group's connections.
+    set_fault(&source, "code=203,answer=16:no permission");
+    let running = RunningProcess::start(&format!("{line} --follow"));
+    until(|| target.stored_count("t") == ORDERS).await;
+    let service = client(&source).group_consumer("mover").subscribe("t", MessageFilter::All).build().unwrap();
+    service.start().await.unwrap();
+    let (code, err) = timeout(PATIENCE, running.end()).await.expect("the copy ends");
+    assert!(code == Some(1) && err.contains("has a running member"), "{err}");
+    let ended = rmq(&line).await;
+    assert!(ended.out.is_empty() && ended.err.contains("has a running member"), "{ended:?}");
 }
 
 #[tokio::test]

@@ -61,6 +61,18 @@ pub(crate) fn clear_faults(broker: &EmbeddedBroker) {
     broker.set_faults(FaultSite::EveryBroker, []).expect("a broker");
 }
 
+/// Starts the count of [`requests`].
+pub(crate) fn count_requests(cluster: &EmbeddedBroker) {
+    for site in [FaultSite::NameServer, FaultSite::EveryBroker] {
+        cluster.set_faults(site, ["delay=1".parse().expect("a fault")]).expect("a server");
+    }
+}
+
+/// The requests of any kind that the name server and the brokers have received.
+pub(crate) fn requests(cluster: &EmbeddedBroker) -> u64 {
+    struck(cluster) + cluster.faults_struck(FaultSite::NameServer).expect("a name server")
+}
+
 /// The requests that a fault has struck. With a delay as the fault, this counts requests.
 pub(crate) fn struck(broker: &EmbeddedBroker) -> u64 {
     broker.faults_struck(FaultSite::EveryBroker).expect("a broker")

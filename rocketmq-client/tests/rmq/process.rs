@@ -2,6 +2,7 @@
 
 use std::{
     ffi::OsStr,
+    fs,
     process::{Output, Stdio},
     time::Duration,
 };
@@ -115,6 +116,11 @@ impl RunningProcess {
         assert!(sent.expect("a shell starts").success());
     }
 
+    /// The most memory that the program has used so far. Needs `/proc`.
+    pub(crate) fn peak_kib(&self) -> u64 {
+        peak_kib(&self.child)
+    }
+
     /// The next line on standard output as JSON.
     pub(crate) async fn event(&mut self) -> Value {
         let line = line_of(&mut self.out).await.expect("one more line");
@@ -135,6 +141,14 @@ impl RunningProcess {
         }
         (self.child.wait().await.expect("the program ends").code(), rest)
     }
+}
+
+/// The most memory that a running process has used so far. Needs `/proc`.
+pub(crate) fn peak_kib(process: &Child) -> u64 {
+    let id = process.id().expect("the program still runs");
+    let status = fs::read_to_string(format!("/proc/{id}/status")).expect("Linux");
+    let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+    peak.and_then(|peak| peak.parse().ok()).expect("a number")
 }
 
 /// Waits for a condition that has no event to await.

@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use crate::{
     fixtures::file_in,
-    orders::{self, ORDERS, clear_faults, count_in_order, set_fault, struck},
+    orders::{self, ORDERS, clear_faults, count_in_order, count_requests, requests, set_fault},
     process::{RunningProcess, rmq, rmq_with_input, until},
 };
 
@@ -50,9 +50,11 @@ async fn a_restore_needs_few_round_trips() {
     let folder = TempDir::new().unwrap();
     let file = save(&folder, &backup(20).await);
     let (target, line) = target().await;
-    set_fault(&target, "code=310,delay=1");
+    count_requests(&target);
     assert_eq!(rmq(&format!("{line} --file {file}")).await.code, Some(0));
-    assert!((1..=2_000 / 20).contains(&struck(&target)), "{} sends", struck(&target));
+    let requests = requests(&target);
+    println!("{requests} requests for 2,000 messages");
+    assert!((1..=2_000 / 20).contains(&requests), "{requests}");
     assert_eq!(count_in_order(&target, "t"), 2_000);
 }
 

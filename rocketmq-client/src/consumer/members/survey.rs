@@ -191,7 +191,8 @@ impl Survey<'_> {
     fn is_in_doubt(&self, id: &str, member: &OtherMember) -> bool {
         let Some(readings) = &member.readings else { return true };
         let matters = |own: &Reading, other: &Reading| {
-            let may_pull = own.method == ReadMethod::Pop && other.method == ReadMethod::Unknown;
+            let may_pull = own.method == ReadMethod::Pop
+                && matches!(other.method, ReadMethod::AssignedPop | ReadMethod::Unknown);
             own.conflict(other).is_some() || (may_pull && own.shares_queues(other))
         };
         member.may_change(id)

@@ -1,8 +1,9 @@
-//! Whether a command of `rmq` can join a group without making a consumer wait.
+//! The running members of a group, as a command of `rmq` sees them before it joins. Finding them needs no
+//! more than a consumer's permissions. Servers and members that do not respond prove nothing.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, Peer};
 use tokio::time::timeout;
 
 use super::{gate::reason, requests};
@@ -11,6 +12,7 @@ use crate::{
     cluster::time_limit::TimeLimit,
     consumer::filter::MessageFilter,
     core::{ClientCore, registration::member_lists::MemberLists},
+    message::namespace::Namespace,
     protocol::admin::reading::{ReadMethod, Reading},
     runtime::futures::join_all,
 };
@@ -28,47 +30,72 @@ pub enum Visitor {
     BroadcastingMember,
 }
 
-/// Says why a member of `group` or the `visitor` would wait for the other, if the visitor read `topic`.
-/// Servers and members that do not respond prove nothing.
-pub(crate) async fn conflict(
-    client: &ClientCore,
-    group: &str,
-    topic: &str,
-    filter: &MessageFilter,
-    visitor: Visitor,
-) -> Option<String> {
-    let (expression_type, expression) = filter.expression();
-    let own = Reading {
-        topic: client.routes.namespace().qualify(topic).into_owned(),
-        expression_type: expression_type.into(),
-        expression: expression.into_owned(),
-        queues: None,
-        method: if visitor == Visitor::Pop { ReadMethod::Pop } else { ReadMethod::Pull(0) },
-        is_broadcast: visitor == Visitor::BroadcastingMember,
-        waits: true,
-    };
-    let ask_all = async {
-        client.routes.whole(&topic.into(), TimeLimit::Call(ROUTE_TIMEOUT), &|_| true).await.ok()?;
-        let lists = &MemberLists::default();
-        join_all(client.routes.brokers(topic).into_iter().map(|broker| async move {
-            lists.record_result(&broker.peer, &requests::list(client, &broker.peer, group).await);
-        }))
-        .await;
-        let members = lists.members();
+/// How a running member of a group receives its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberKind {
+    /// With POP.
+    Pops,
+    /// With pulls. This includes any member that may divide the queues, unless it reports POP.
+    Pulls,
+    /// A `PopConsumer` or a `PullConsumer` that does not say which it is, or that the user may not ask.
+    Unknown,
+}
+
+/// The other members of a group, with what they have said about how they read.
+#[derive(Debug)]
+pub struct RunningMembers {
+    namespace: Namespace,
+    /// By the member's id. Empty for a member that has not responded.
+    readings: BTreeMap<String, Vec<Reading>>,
+}
+
+impl RunningMembers {
+    /// Asks each member that a broker of `topics` lists.
+    pub(crate) async fn ask(client: &ClientCore, group: &str, topics: &[String]) -> Self {
+        let members = list(client, group, topics, LIST_TIMEOUT).await;
+        let mut readings = BTreeMap::from_iter(members.keys().map(|id| (id.clone(), Vec::new())));
+        let ask_all = async {
+            for ((id, server), reported) in members.iter().zip(readings.values_mut()) {
+                *reported = requests::ask(client, server, group, id).await.unwrap_or_default();
+            }
+        };
+        _ = timeout(ASK_TIMEOUT, ask_all).await;
+        Self { namespace: client.routes.namespace().clone(), readings }
+    }
+
+    /// Whether a member is of this `kind`.
+    #[must_use]
+    pub fn include(&self, kind: MemberKind) -> bool {
+        self.readings.iter().any(|(id, readings)| kind_of(id, readings) == kind)
+    }
+
+    /// Says why a member or the `visitor` would wait for the other, if the visitor read `topic`.
+    #[must_use]
+    pub fn conflict(&self, topic: &str, filter: &MessageFilter, visitor: Visitor) -> Option<String> {
+        let (expression_type, expression) = filter.expression();
+        let own = Reading {
+            topic: self.namespace.qualify(topic).into_owned(),
+            expression_type: expression_type.into(),
+            expression: expression.into_owned(),
+            queues: None,
+            method: if visitor == Visitor::Pop { ReadMethod::Pop } else { ReadMethod::Pull(0) },
+            is_broadcast: visitor == Visitor::BroadcastingMember,
+            waits: true,
+        };
         // Pull and POP consumers do not register beside members that divide the queues.
         let is_listed = matches!(visitor, Visitor::Member | Visitor::BroadcastingMember)
-            || !members.keys().any(|id| takes_a_share(id));
-        for (id, server) in &members {
+            || !self.readings.keys().any(|id| takes_a_share(id));
+        for (id, readings) in &self.readings {
             let member = Excerpt::text(id);
-            for other in requests::ask(client, server, group, id).await.unwrap_or_default() {
+            for other in readings {
                 if let Some(conflict) = other.conflict(&own).filter(|_| other.waits && is_listed) {
-                    let reason = reason(&other, &own, conflict);
+                    let reason = reason(other, &own, conflict);
                     return Some(format!(
                         "the member {member} would stop reading because of this command: {reason}"
                     ));
                 }
-                if let Some(conflict) = own.conflict(&other) {
-                    let reason = reason(&own, &other, conflict);
+                if let Some(conflict) = own.conflict(other) {
+                    let reason = reason(&own, other, conflict);
                     return Some(format!(
                         "this command would take messages from the member {member}: {reason}"
                     ));
@@ -76,11 +103,46 @@ pub(crate) async fn conflict(
             }
         }
         None
-    };
-    timeout(TIMEOUT, ask_all).await.ok()?
+    }
 }
 
-/// The consumer reports a name server that fails, so the check does not wait long for one.
-const ROUTE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The limit for the whole check.
-const TIMEOUT: Duration = Duration::from_secs(15);
+/// The ids of the other members of `group` at the brokers of `topics`, each with a server that lists it.
+/// `limit` applies to a topic's route, and again to its brokers' lists.
+pub(crate) async fn list(
+    client: &ClientCore,
+    group: &str,
+    topics: &[String],
+    limit: Duration,
+) -> BTreeMap<String, Peer> {
+    let lists = &MemberLists::default();
+    join_all(topics.iter().map(|topic| async move {
+        drop(client.routes.whole(&topic.as_str().into(), TimeLimit::Call(limit), &|_| true).await);
+        let list_all = join_all(client.routes.brokers(topic).into_iter().map(|broker| async move {
+            lists.record_result(&broker.peer, &requests::list(client, &broker.peer, group).await);
+        }));
+        drop(timeout(limit, list_all).await);
+    }))
+    .await;
+    let mut members = lists.members();
+    members.retain(|id, _| **id != *client.registration.client_id());
+    members
+}
+
+fn kind_of(id: &str, readings: &[Reading]) -> MemberKind {
+    let any = |is: fn(ReadMethod) -> bool| readings.iter().any(|reading| is(reading.method));
+    // Java's push consumer pulls its retry topic even if it uses POP.
+    if any(|method| method == ReadMethod::AssignedPop) {
+        MemberKind::Pops
+    } else if takes_a_share(id) || any(|method| matches!(method, ReadMethod::Pull(_))) {
+        MemberKind::Pulls
+    } else if any(|method| matches!(method, ReadMethod::Pop | ReadMethod::OrderedPop)) {
+        MemberKind::Pops
+    } else {
+        MemberKind::Unknown
+    }
+}
+
+/// The consumer reports a server that fails, so the check does not wait long for one.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The limit for asking all members.
+const ASK_TIMEOUT: Duration = Duration::from_secs(15);

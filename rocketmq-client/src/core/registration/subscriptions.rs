@@ -18,10 +18,7 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     observe::load::SharedLoad,
     protocol::{
-        admin::{
-            reading::Reading,
-            running_info::{POPS, RunningInfo},
-        },
+        admin::{reading::Reading, running_info::RunningInfo},
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
@@ -199,7 +196,6 @@ impl Subscriptions {
         consumers.retain(|it| namespace.qualify(&it.group) == group);
         let mut info = RunningInfo::new(registered, consumers.first()?.created);
         Reading::report(consumers.iter().filter_map(|it| it.reading()), &mut info);
-        info.set(POPS, consumers.iter().all(|it| it.sharing != Sharing::None));
         let loads = Vec::from_iter(
             consumers.iter().filter_map(|it| Some((&it.topic, it.load.get()?.lock().clone()))),
         );

@@ -34,7 +34,9 @@ pub(crate) enum ReadMethod {
     Pull(u32),
     Pop,
     OrderedPop,
-    /// A member of another library that reports no pull queue: it uses POP, or has no queue yet.
+    /// A member of another library that reports POP queues. An operator can make it pull at any time.
+    AssignedPop,
+    /// A member of another library that reports no queue: it may use POP, or have no queue yet.
     Unknown,
 }
 
@@ -60,6 +62,8 @@ impl Reading {
         if let Some(readings) = info.get(READINGS).and_then(|json| serde_json::from_str(json).ok()) {
             return readings;
         }
+        let pops = info.mq_pop_table.as_object().is_some_and(|queues| !queues.is_empty());
+        let unless_pulls = if pops { ReadMethod::AssignedPop } else { ReadMethod::Unknown };
         let reading = |topic: &str, expression_type: &str, expression: &str| {
             let owned = info.mq_table.0.keys().filter(|queue| queue.topic == topic);
             let owned = BTreeSet::from_iter(owned.map(|queue| (queue.broker_name.clone(), queue.queue_id)));
@@ -71,7 +75,7 @@ impl Reading {
                 // The application of a pull consumer may have chosen the queues. If it reports none, its
                 // filter proves nothing: Java's `DefaultMQPullConsumer` always reports `*`.
                 queues: (info.get("PROP_CONSUME_TYPE") == Some("CONSUME_ACTIVELY")).then_some(owned),
-                method: if pulls { ReadMethod::Pull(LONGEST_POLL_MS) } else { ReadMethod::Unknown },
+                method: if pulls { ReadMethod::Pull(LONGEST_POLL_MS) } else { unless_pulls },
                 is_broadcast: info
                     .get("messageModel")
                     .is_some_and(|it| it.eq_ignore_ascii_case("BROADCASTING")),
@@ -156,3 +160,20 @@ const READINGS: &str = "readings";
 const UNKNOWN_FILTER: &str = "unknown";
 /// The longest poll time of this crate. The consumers of Java and Go use 15 or 20 s.
 const LONGEST_POLL_MS: u32 = 30_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_java_member_pops_if_it_reports_pop_queues() {
+        let queue = r#"{{"brokerName":"a","queueId":0,"topic":"t"}:{"droped":false,"waitAckCount":0}}"#;
+        for (table, expected) in
+            [(queue, ReadMethod::AssignedPop), ("{}", ReadMethod::Unknown), ("null", ReadMethod::Unknown)]
+        {
+            let json = format!(r#"{{"mqPopTable":{table},"subscriptionSet":[{{"topic":"t"}}]}}"#);
+            let info = RunningInfo::parse(json.as_bytes()).unwrap();
+            assert_eq!(Reading::reported("java", &info)[0].method, expected, "{table}");
+        }
+    }
+}

@@ -91,13 +91,6 @@ impl RunningInfo {
         })
     }
 
-    /// Whether the member uses POP, if it says so.
-    #[cfg(feature = "cli")]
-    pub(crate) fn pops(&self) -> Option<bool> {
-        let has_pop_queues = self.mq_pop_table.as_object().is_some_and(|queues| !queues.is_empty());
-        self.get(POPS).and_then(|pops| pops.parse().ok()).or(has_pop_queues.then_some(true))
-    }
-
     /// Whether the member reports the resets that it follows.
     pub(crate) fn reports_resets(&self) -> bool {
         self.properties.get(REPORTS_RESETS).is_some_and(|value| value == "true")
@@ -123,9 +116,6 @@ pub(crate) fn awaited_key(queue: &QueueName) -> String {
 }
 
 const AWAITED: &str = "awaitsLock:";
-
-/// The property in which a client of this crate says whether all its consumers in the group use POP.
-pub(crate) const POPS: &str = "usesPop";
 
 /// The property that is `true` if the member sets the [`reset_key`] properties.
 pub(crate) const REPORTS_RESETS: &str = "reportsResets";
@@ -218,15 +208,5 @@ mod tests {
         let (queue, progress) = info.mq_table.0.first_key_value().unwrap();
         assert_eq!((queue.queue_id, progress.commit_offset, progress.cached_msg_count), (2, -1, 3));
         assert_eq!((info.status_table["t"].pull_ms, info.subscription_set[0].sub_version), (0.5, 17));
-    }
-
-    #[cfg(feature = "cli")]
-    #[test]
-    fn a_java_member_pops_if_it_reports_pop_queues() {
-        let queue = r#"{{"brokerName":"a","queueId":0,"topic":"t"}:{"droped":false,"waitAckCount":0}}"#;
-        for (table, expected) in [(queue, Some(true)), ("{}", None), ("null", None)] {
-            let info = RunningInfo::parse(format!(r#"{{"mqPopTable":{table}}}"#).as_bytes()).unwrap();
-            assert_eq!(info.pops(), expected, "{table}");
-        }
     }
 }

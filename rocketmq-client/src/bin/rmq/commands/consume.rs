@@ -22,6 +22,7 @@ use self::{
     ack_line::AckWriter,
     args::{ConsumeArgs, ModeArg},
     group::GroupSource,
+    members::Members,
     output::LineWrite,
     pop::PopSource,
     pull::PullSource,
@@ -46,11 +47,14 @@ pub(crate) async fn run(mut args: ConsumeArgs) -> Result<ExitCode, CommandError>
     }
     let interrupt = signals::interrupts()?;
     let client = &client(&args.connect)?;
+    let members = &Members::default();
     // The consumer is built afterwards, so the check still sees the group unchanged.
-    if interrupt.run_until_cancelled(history::needs_pop(client, &args)).await.transpose()? == Some(true) {
+    if interrupt.run_until_cancelled(history::needs_pop(client, &args, members)).await.transpose()?
+        == Some(true)
+    {
         args.mode = ModeArg::Pop;
     }
-    match in_mode(client, &args, &interrupt).await {
+    match in_mode(client, &args, members, &interrupt).await {
         // Brokers filter by SQL for POP even without this setting.
         Err(CommandError::Failed(reason))
             if (args.requested_mode, args.mode) == (None, ModeArg::Pull)
@@ -58,7 +62,7 @@ pub(crate) async fn run(mut args: ConsumeArgs) -> Result<ExitCode, CommandError>
         {
             stderr::print("note: using --mode pop, because --sql needs enablePropertyFilter=true otherwise");
             args.mode = ModeArg::Pop;
-            in_mode(client, &args, &interrupt).await
+            in_mode(client, &args, members, &interrupt).await
         }
         ended => ended,
     }
@@ -67,9 +71,10 @@ pub(crate) async fn run(mut args: ConsumeArgs) -> Result<ExitCode, CommandError>
 async fn in_mode(
     client: &Client,
     args: &ConsumeArgs,
+    members: &Members,
     interrupt: &CancellationToken,
 ) -> Result<ExitCode, CommandError> {
-    interrupt.run_until_cancelled(members::check(client, args)).await.transpose()?;
+    interrupt.run_until_cancelled(members.check(client, args)).await.transpose()?;
     let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     match args.mode {
         ModeArg::Pop => consume(PopSource::new(client, args, ack_writer)?, args, interrupt).await,

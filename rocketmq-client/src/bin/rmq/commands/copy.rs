@@ -9,7 +9,7 @@ mod outage;
 mod source;
 mod target;
 
-use std::{process::ExitCode, time::Duration};
+use std::{pin::pin, process::ExitCode, time::Duration};
 
 use indicatif::ProgressBar;
 use serde::Serialize;
@@ -47,7 +47,17 @@ pub(crate) async fn run(args: CopyArgs, log: StderrLog) -> Result<ExitCode, Comm
     let mut source = Source::start(&from, &args).await?;
     let interrupt = signals::interrupts()?;
     let bar = progress::bar(source.expected, log);
-    let copied = copy(&mut source, &mut target, &interrupt, &bar).await;
+    let copied = {
+        let stop = interrupt.child_token();
+        let mut copying = pin!(copy(&mut source, &mut target, &stop, &bar));
+        tokio::select! {
+            copied = &mut copying => copied,
+            error = checks::until_member_joins(&from, &args.group) => {
+                stop.cancel();
+                copying.await.and(Err(error))
+            }
+        }
+    };
     bar.finish_and_clear();
     let committed = source.finish().await;
     let printed = print(args.output, &source.read, &target.stored, began.elapsed());

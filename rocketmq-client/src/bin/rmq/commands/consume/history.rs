@@ -4,21 +4,26 @@ use std::time::Duration;
 
 use rocketmq_client::{
     Client, MessageQueue,
-    cli_bridge::{MemberKind, fill_all, member_kinds, pop_retry_topics},
+    cli_bridge::{MemberKind, copies::retry_topics, fill_all},
 };
 use rocketmq_transport::Excerpt;
 use tokio::time::timeout;
 
-use super::args::ConsumeArgs;
+use super::{args::ConsumeArgs, members::Members};
 use crate::{error::CommandError, input::time::OffsetPoint, output::stderr};
 
 /// Whether a run without `--mode` should use POP, like the group's other consumers. Fails if only the user
 /// can choose the mode. Also notes the topics for which `--from` has no effect.
 ///
 /// An unreachable server does not stop the run here: the consumer will report it and keep retrying.
-pub(super) async fn needs_pop(client: &Client, args: &ConsumeArgs) -> Result<bool, CommandError> {
-    let pops =
-        async { if args.requested_mode.is_some() { Ok(false) } else { group_pops(client, args).await } };
+pub(super) async fn needs_pop(
+    client: &Client,
+    args: &ConsumeArgs,
+    members: &Members,
+) -> Result<bool, CommandError> {
+    let pops = async {
+        if args.requested_mode.is_some() { Ok(false) } else { group_pops(client, args, members).await }
+    };
     let (pops, _) = tokio::join!(pops, timeout(2 * TIMEOUT, note_used_topics(client, args)));
     pops.map_err(|reason| {
         CommandError::usage(with_commands(&format!("{reason}. {CHOOSE}"), &args.topics[0], args))
@@ -26,22 +31,20 @@ pub(super) async fn needs_pop(client: &Client, args: &ConsumeArgs) -> Result<boo
 }
 
 /// Whether the group uses POP. The error says why no mode is safe by default.
-async fn group_pops(client: &Client, args: &ConsumeArgs) -> Result<bool, &'static str> {
-    let admin = client.admin().timeout(TIMEOUT);
-    let (group, topic) = (&*args.group, &*args.topics[0]);
-    // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
-    // ordinary consumer permissions suffice to read them.
-    let retry_topic = format!("%RETRY%{group}");
-    let [first, second] = pop_retry_topics(&admin, group, topic);
+async fn group_pops(client: &Client, args: &ConsumeArgs, members: &Members) -> Result<bool, &'static str> {
+    let group = &*args.group;
+    let [retry_topic, first, second] = retry_topics(client, group, &args.topics[0]);
     let (running, retry_offsets, has_first, has_second) = tokio::join!(
-        member_kinds(&admin, group, topic),
+        members.get(client, args),
+        // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
+        // ordinary consumer permissions suffice to read them.
         committed(client, group, &retry_topic),
         is_retry_topic_of(client, group, &first),
         is_retry_topic_of(client, group, &second)
     );
-    if running.contains(&MemberKind::Pulls) {
+    if running.include(MemberKind::Pulls) {
         Err("another consumer of this group is running, and does not use POP")
-    } else if running.contains(&MemberKind::Pops) {
+    } else if running.include(MemberKind::Pops) {
         Ok(true)
     } else if !retry_offsets.is_empty() {
         Err(
@@ -49,7 +52,7 @@ async fn group_pops(client: &Client, args: &ConsumeArgs) -> Result<bool, &'stati
         )
     } else if has_first || has_second {
         Ok(true)
-    } else if running.contains(&MemberKind::Unknown) {
+    } else if running.include(MemberKind::Unknown) {
         Err("another consumer of this group is running, and it is unknown whether it uses POP")
     } else {
         Ok(false)

@@ -2,8 +2,9 @@
 
 use rocketmq_client::{
     Client,
-    cli_bridge::{Visitor, member_conflict},
+    cli_bridge::{RunningMembers, Visitor, running_members},
 };
+use tokio::sync::OnceCell;
 
 use super::{
     args::{AckArg, ConsumeArgs, ModeArg},
@@ -11,23 +12,32 @@ use super::{
 };
 use crate::error::CommandError;
 
-/// Must run before the consumer is built, since the other members can see it from then on.
-pub(super) async fn check(client: &Client, args: &ConsumeArgs) -> Result<(), CommandError> {
-    let visitor = match args.mode {
-        _ if args.ignore_other_members => return Ok(()),
-        // A read-only consumer affects no member.
-        ModeArg::Pull if args.ack == AckArg::None => return Ok(()),
-        ModeArg::Pull => Visitor::Pull,
-        ModeArg::Pop => Visitor::Pop,
-        ModeArg::Group if args.broadcast.is_some() => Visitor::BroadcastingMember,
-        ModeArg::Group => Visitor::Member,
-    };
-    for topic in &args.topics {
-        if let Some(conflict) = member_conflict(client, &args.group, topic, &filter(args), visitor).await {
-            return Err(CommandError::usage(format_args!("{conflict}. {ADVICE}")));
+/// The running members of the group. They are asked once, by the first check that needs them.
+#[derive(Default)]
+pub(super) struct Members(OnceCell<RunningMembers>);
+
+impl Members {
+    pub(super) async fn get(&self, client: &Client, args: &ConsumeArgs) -> &RunningMembers {
+        self.0.get_or_init(|| running_members(client, &args.group, &args.topics)).await
+    }
+
+    /// Must run before the consumer is built, since the other members can see it from then on.
+    pub(super) async fn check(&self, client: &Client, args: &ConsumeArgs) -> Result<(), CommandError> {
+        let visitor = match args.mode {
+            _ if args.ignore_other_members => return Ok(()),
+            // A read-only consumer affects no member.
+            ModeArg::Pull if args.ack == AckArg::None => return Ok(()),
+            ModeArg::Pull => Visitor::Pull,
+            ModeArg::Pop => Visitor::Pop,
+            ModeArg::Group if args.broadcast.is_some() => Visitor::BroadcastingMember,
+            ModeArg::Group => Visitor::Member,
+        };
+        let members = self.get(client, args).await;
+        match args.topics.iter().find_map(|topic| members.conflict(topic, &filter(args), visitor)) {
+            Some(conflict) => Err(CommandError::usage(format_args!("{conflict}. {ADVICE}"))),
+            None => Ok(()),
         }
     }
-    Ok(())
 }
 
 const ADVICE: &str = "Use the filter and the mode of the group's members, or another group. To look without \

@@ -1,12 +1,16 @@
-//! What must hold before a copy starts, and before it counts as complete.
+//! What must hold before a copy starts, while it runs, and before it counts as complete.
 
 use std::{error::Error, fmt::Display, time::Duration};
 
 use rocketmq_client::{
     Admin, AdminError, Client, GroupQueue, MessageQueue, Offsets, OffsetsError, TopicBroker,
-    cli_bridge::copies::{qualified, retry_topics},
+    cli_bridge::{
+        copies::{is_group, qualified, retry_topics},
+        other_member,
+    },
 };
 use rocketmq_transport::Excerpt;
+use tokio::time::sleep;
 
 use crate::{error::CommandError, output::stderr};
 
@@ -17,6 +21,7 @@ pub(super) struct Topic<'a> {
     pub(super) brokers: Vec<TopicBroker>,
     pub(super) offsets: Offsets,
     admin: Admin,
+    timeout: Duration,
 }
 
 impl<'a> Topic<'a> {
@@ -37,7 +42,8 @@ impl<'a> Topic<'a> {
         if let Some(broker) = route.entries.iter().find(|broker| broker.master.is_none()) {
             return Err(failed(side, format_args!("broker {} has no master", Excerpt::name(&broker.name))));
         }
-        Ok(Self { client, name, brokers: route.entries, offsets: client.offsets().timeout(timeout), admin })
+        let offsets = client.offsets().timeout(timeout);
+        Ok(Self { client, name, brokers: route.entries, offsets, admin, timeout })
     }
 }
 
@@ -47,6 +53,9 @@ pub(super) fn failed(side: &str, error: impl Display) -> CommandError {
 }
 
 pub(super) async fn before_start(from: &Topic<'_>, to: &Topic<'_>, group: &str) -> Result<(), CommandError> {
+    if !is_group(from.client, group) {
+        return Err(AdminError::InvalidGroup.into());
+    }
     if is_same(from, to).await {
         return Err(CommandError::usage("the source and the target are the same topic"));
     }
@@ -54,16 +63,26 @@ pub(super) async fn before_start(from: &Topic<'_>, to: &Topic<'_>, group: &str) 
         let name = Excerpt::name(&broker.name);
         return Err(failed("source", format_args!("broker {name} has queues that are closed for reading")));
     }
-    // Not every server or account can list the members.
-    match from.admin.describe_group(group).await {
-        Ok(found) if !found.members.is_empty() => Err(CommandError::failed(format_args!(
-            "the group has a running member, {}, which would miss what is copied; stop it, or choose another \
-             group",
-            Excerpt::name(&found.members[0].id)
-        ))),
-        Err(error @ AdminError::InvalidGroup) => Err(error.into()),
-        _ => Ok(()),
+    is_alone(from, group).await
+}
+
+/// Returns once `group` has another member, such as a service that someone has started again.
+pub(super) async fn until_member_joins(from: &Topic<'_>, group: &str) -> CommandError {
+    loop {
+        sleep(MEMBERS_INTERVAL).await;
+        if let Err(error) = is_alone(from, group).await {
+            return error;
+        }
     }
+}
+
+/// Fails if `group` has another member. It would miss what is copied, or wait for the copy.
+async fn is_alone(from: &Topic<'_>, group: &str) -> Result<(), CommandError> {
+    let Some(member) = other_member(from.client, group, from.name, from.timeout).await else { return Ok(()) };
+    Err(CommandError::failed(format_args!(
+        "the group has a running member, {}, which would miss what is copied; stop it, or choose another group",
+        Excerpt::name(&member)
+    )))
 }
 
 async fn is_same(from: &Topic<'_>, to: &Topic<'_>) -> bool {
@@ -149,3 +168,5 @@ pub(super) async fn unread(
     let starts = starts.map(|((_, first), (_, committed))| first.max(committed.unwrap_or(0)));
     Ok(starts.zip(ends).map(|(start, (_, end))| (end - start).max(0)).sum())
 }
+
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
