@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Client, CompressionFormat, Message, MessageFilter, MessageQueue, SendOptions};
+use rocketmq_client::{Client, CompressionFormat, Delay, Message, MessageFilter, MessageQueue, SendOptions};
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Dumped, Member, run_java};
 use tokio::{
     process::{Child, Command},
@@ -33,8 +33,12 @@ async fn a_topic_moves_from_version_four_to_five_in_order_although_the_copy_and_
     let writers = tokio::spawn(write(client(&old), is_stopped));
 
     // Take stock, and create.
-    assert!(succeed(&format!("topic list -n {at_old}")).await.contains(TOPIC));
+    for (line, part) in [("cluster", "old-b"), ("topic list", TOPIC), ("route -t orders", "old-b")] {
+        assert!(succeed(&format!("{line} -n {at_old}")).await.contains(part), "{line}");
+    }
+    succeed(&format!("group list -n {at_old}")).await;
     succeed(&format!("topic create -n {at_new} -t {TOPIC} --queues 3")).await;
+    succeed(&format!("group create -n {at_new} -g billing")).await;
     new.wait_for_route(TOPIC, |_| true).expect("running brokers");
 
     // Copy.
@@ -53,19 +57,37 @@ async fn a_topic_moves_from_version_four_to_five_in_order_although_the_copy_and_
         }
     }
     wait_for_copies(&target, &mut following).await;
-    following.kill().await.expect("it runs");
 
-    // Stop the writers, check what waits, and copy the rest.
+    // Stop the writers. The last one leaves a delayed message.
     stop_writers.send_replace(true);
     writers.await.expect("no panic");
+    let delayed = Message::new(TOPIC, "delayed").with_delay(Delay::Level(3));
+    let delayed = started(producer(at_old)).await.send(delayed).await.expect("a running broker");
     succeed(&format!("topic create -n {at_old} -t {TOPIC} --update --permission read")).await;
+
+    // Check what waits.
     old.wait_for_index().expect("running brokers");
+    let delivered = async {
+        let doctor = format!("doctor -n {at_old} -t {TOPIC} --timeout 60s");
+        while words(&doctor).await.1.matches(" 0 delayed messages wait").count() < 2 {
+            sleep(Duration::from_secs(2)).await;
+        }
+    };
+    timeout(RESTART, delivered).await.expect("the message is due");
+    move_a_dead_letter(&old, &new).await;
+
+    // Cut over.
+    let id = following.id().expect("the copy still runs").to_string();
+    assert!(Command::new("kill").args(["-INT", &id]).status().await.expect("kill starts").success());
+    let ended = timeout(RESTART, following.wait()).await.expect("in time").expect("a child");
+    assert_eq!(ended.code(), Some(0));
     succeed(&copy).await;
     assert!(succeed(&copy).await.starts_with("read 0 messages"));
 
     let [originals, copies] = [&old, &new].map(|cluster| cluster.dump(TOPIC).expect("running brokers"));
+    assert!(originals.iter().any(|original| original.msg_id == delayed.message_id()));
     compare(&originals, &copies);
-    move_a_dead_letter(&old, &new).await;
+    succeed(&format!("group reset -n {at_new} -g billing -t {TOPIC} --to latest --yes")).await;
 }
 
 /// A dead letter of the old cluster is resent at the new one, and arrives as a message of its topic.
@@ -89,10 +111,11 @@ async fn move_a_dead_letter(old: &Cluster, new: &Cluster) {
     old.register_again().expect("running brokers");
     old.wait_for_index().expect("running brokers");
 
+    assert!(succeed(&format!("group describe -n {at_old} -g billing")).await.contains("dead letter"));
     succeed(&format!("topic create -n {at_new} -t %DLQ%billing --queues 1")).await;
     new.wait_for_route("%DLQ%billing", |_| true).expect("running brokers");
     let copy = format!("copy -n {at_old} --to-namesrv {at_new}");
-    assert!(succeed(&format!("{copy} -t %DLQ%billing -g mover")).await.starts_with("read 1 message"));
+    assert!(succeed(&format!("{copy} -t %DLQ%billing -g dlq-mover")).await.starts_with("read 1 message"));
     assert!(succeed(&format!("{copy} -t bills -g billing")).await.starts_with("read 0 messages"));
     new.wait_for_index().expect("running brokers");
     let service = member(&client(new));
@@ -100,6 +123,8 @@ async fn move_a_dead_letter(old: &Cluster, new: &Cluster) {
     succeed(&format!("dlq resend -n {at_new} -g billing --mode group --yes")).await;
     let resent = timeout(RESTART, service.receive()).await.expect("in time").expect("a message");
     assert_eq!((resent.topic(), &resent.body()[..]), ("bills", &b"unpaid"[..]));
+    resent.ack();
+    service.shutdown(BUDGET).await;
 }
 
 async fn succeed(line: &str) -> String {
