@@ -37,9 +37,9 @@ async fn one_queue() -> EmbeddedBroker {
 #[tokio::test]
 async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     let (source, target, line) = clusters(200).await;
-    for cluster in [&source, &target] {
-        count_requests(cluster);
-    }
+    // The source's other requests, such as commits, depend on the time and not on the number of messages.
+    set_fault(&source, "code=11,delay=1");
+    count_requests(&target);
     let ended = rmq(&line).await;
     assert_eq!((ended.code, &*ended.err), (Some(0), ""));
     assert!(
@@ -48,7 +48,7 @@ async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     );
     assert!(ended.out.contains("stored 20000 messages: "), "{ended:?}");
     assert_eq!((count_in_order(&target, "t"), target.stored_count("t")), (20_000, 20_000));
-    let requests = [&source, &target].map(requests);
+    let requests = [struck(&source), requests(&target)];
     println!("{requests:?} requests for 20,000 messages");
     assert!(!requests.contains(&0) && requests[0] + requests[1] <= 20_000 / 20, "{requests:?}");
 
