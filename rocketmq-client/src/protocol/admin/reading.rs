@@ -164,6 +164,7 @@ const LONGEST_POLL_MS: u32 = 30_000;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::json::JsonBody;
 
     #[test]
     fn a_java_member_pops_if_it_reports_pop_queues() {
