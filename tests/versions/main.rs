@@ -165,6 +165,7 @@ const FEATURES: &[(&str, Check)] = &[
     ("from pull to group", |it| Box::pin(migrations::migrate(it, Kind::Pull, Kind::Group))),
     ("from pull to POP", |it| Box::pin(migrations::migrate(it, Kind::Pull, Kind::Pop))),
     ("from POP to pull", |it| Box::pin(migrations::migrate(it, Kind::Pop, Kind::Pull))),
+    ("shared retry topic", |it| Box::pin(retries::shared(it))),
     ("earliest, latest, commit", |it| Box::pin(offsets::range_and_commit(it))),
     ("offset by time", |it| Box::pin(offsets::by_time(it))),
     ("start by time", |it| Box::pin(offsets::start_by_time(it))),

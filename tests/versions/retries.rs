@@ -1,16 +1,17 @@
-//! The commands of `rmq` that read a retry topic. With authorization, 5.5.1 lets only the topic's own group
-//! do so.
+//! Retry topics that two groups share, and the commands of `rmq` that read one. With authorization, 5.5.1
+//! lets only the topic's own group do so.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use rocketmq_client::{Message, MessageFilter};
 use serde_json::json;
 
 use crate::{
     Support,
     commands::column,
     consumers::popping,
-    fixture::{BUDGET, Fixture, eventually, within},
+    fixture::{BUDGET, Fixture, body, eventually, within},
 };
 
 /// Reading must leave the retry to the POP consumer, also if the broker keeps its POP state in RocksDB.
@@ -52,6 +53,43 @@ pub(crate) async fn recover(it: &Fixture) -> Result<Support> {
     assert_eq!((delivery.message_id(), delivery.topic()), (&*id, &*it.name));
     delivery.ack();
     assert_eq!(column(&it.json("message read -t %RETRY%NAME").await?, "msg_id"), json!([id]));
+    Ok(Support::Works)
+}
+
+/// The POP group `a` on the topic `a` and the members of `a_a` tell their retries apart by the properties
+/// that the broker adds.
+pub(crate) async fn shared(it: &Fixture) -> Result<Support> {
+    if it.is_behind_proxy() || it.is_before([5, 0, 0]) {
+        return Ok(Support::NotApplicable);
+    }
+    it.create().await?;
+    let (namesake, refunds) = it
+        .harness(|cluster, name| {
+            let (namesake, refunds) = (format!("{name}_{name}"), format!("{name}-refunds"));
+            cluster.create_group(&namesake)?;
+            cluster.create_topic(&format!("%RETRY%{namesake}"), 1)?;
+            cluster.create_topic(&refunds, 1)?;
+            Ok((namesake, refunds))
+        })
+        .await?;
+    let (client, popper, delay) = (it.client()?, popping(it)?.build()?, Duration::from_secs(1));
+    let member = client.group_consumer(namesake).subscribe(&*refunds, MessageFilter::All).build()?;
+    let producer = client.producer(&it.name).timeout(BUDGET).build()?;
+    // Each retry but the first is stored behind one of the other group.
+    for _ in 0..2 {
+        producer.send(Message::new(&*refunds, "refund")).await?;
+        for attempt in [1, 2] {
+            let refund = within("refund", member.receive()).await??;
+            assert_eq!((&*body(&refund), refund.attempt()), ("refund", attempt));
+            if attempt == 1 { refund.retry_after(delay).await? } else { refund.ack() }
+        }
+        it.send(["order"]).await?;
+        for attempt in [1, 2] {
+            let order = within("order", popper.receive()).await??;
+            assert_eq!((&*body(&order), order.attempt()), ("order", attempt));
+            if attempt == 1 { order.retry_after(delay).await } else { order.ack().await }?;
+        }
+    }
     Ok(Support::Works)
 }
 

@@ -109,6 +109,8 @@ impl GroupRun {
         // The log says why messages are repeated, which only the end of the run shows.
         if let Some(log) = self.processes.remove(member).map(|it| it.log()).filter(|log| !log.is_empty()) {
             eprintln!("log of {member} in {}:\n{log}", self.group);
+            // All members have the same filters, in the spelling of their language.
+            assert!(!log.contains("would take"), "{member} has waited for another member");
         }
     }
 
