@@ -71,6 +71,17 @@ pub enum ReceiveError {
         /// The queue's first offset in the main log.
         first: i64,
     },
+    /// The topic of an unordered [`PopConsumer`](crate::PopConsumer) has the type `BatchCQ`. It stores a batch
+    /// as one record, which the broker cannot redeliver to such a consumer.
+    #[error(
+        "{topic} is a BatchCQ topic, where unordered POP can lose a batch: use a GroupConsumer, a \
+         PullConsumer or an ordered PopConsumer"
+    )]
+    #[non_exhaustive]
+    BatchTopic {
+        /// The name of the topic.
+        topic: Arc<str>,
+    },
     /// The consumer was shut down.
     #[error("the consumer was shut down")]
     Closed,
@@ -161,7 +172,10 @@ impl ReceiveError {
     /// Whether one broker refuses the consumer, while others may serve it.
     pub(super) fn is_refusal(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::NoSuchGroup { .. } | Self::Compacted { .. } => true,
+            Self::Refused(_)
+            | Self::NoSuchGroup { .. }
+            | Self::Compacted { .. }
+            | Self::BatchTopic { .. } => true,
             Self::Position { error: OffsetError::Operation(error), .. } => is_rejection(error),
             _ => false,
         }
@@ -179,6 +193,7 @@ impl ReceiveError {
             Self::Refused(_)
             | Self::InvalidOffset { .. }
             | Self::Compacted { .. }
+            | Self::BatchTopic { .. }
             | Self::Closed
             | Self::Proxy { .. }
             | Self::NoSuchGroup { .. } => true,
@@ -199,7 +214,7 @@ impl ReceiveError {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.code_id(),
             Self::Route(error) => error.code_id(),
             Self::Position { error, .. } => error.code_id(),
-            Self::InvalidOffset { .. } | Self::Compacted { .. } => "RMQ-C17",
+            Self::InvalidOffset { .. } | Self::Compacted { .. } | Self::BatchTopic { .. } => "RMQ-C17",
             Self::Closed => "RMQ-C10",
             Self::Hook { .. } => "RMQ-C25",
             Self::MemberConflict { .. } => "RMQ-C30",
@@ -216,6 +231,7 @@ impl ReceiveError {
             Self::Position { error, .. } => error.stage(),
             Self::InvalidOffset { .. }
             | Self::Compacted { .. }
+            | Self::BatchTopic { .. }
             | Self::Proxy { .. }
             | Self::NoSuchGroup { .. } => Stage::AwaitingResponse,
             Self::Route(_)
@@ -236,6 +252,7 @@ impl ReceiveError {
             Self::Position { error, .. } => error.certainty(),
             Self::InvalidOffset { .. }
             | Self::Compacted { .. }
+            | Self::BatchTopic { .. }
             | Self::Proxy { .. }
             | Self::NoSuchGroup { .. } => Certainty::Refused,
             Self::Route(_)

@@ -249,8 +249,10 @@ pub const CODES: [CodeText; 43] = [
     CodeText {
         code: "RMQ-C17",
         meaning: "A pull consumer's next offset is out of range for its queue, and `invalid_offset` is \
-                  `Fail`. Or a POP consumer's group stands before the main log of a compacted topic.",
-        developer: "Decide where to resume. The error includes the offsets at which that is possible.",
+                  `Fail`. Or a POP consumer's group stands before the main log of a compacted topic, or an \
+                  unordered one reads a `BatchCQ` topic.",
+        developer: "Decide where to resume. The error includes the offsets at which that is possible. For a \
+                    `BatchCQ` topic, use another kind of consumer.",
         operator: "Check whether the group lagged beyond the broker's retention period, or the topic was \
                    recreated.",
     },

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use futures_util::future::join_all;
 use rocketmq_client::{
     Client, Compression, DeadLetterFilter, GroupConsumer, GroupConsumerBuilder, HandlerError, Message,
-    MessageDelivery, MessageFilter, QueuePosition, ReceivedMessage, ResendMode,
+    MessageDelivery, MessageFilter, QueuePosition, ReceiveError, ReceivedMessage, ResendMode,
 };
 use rocketmq_tests::apache::Cluster;
 use rocketmq_transport::Certainty;
@@ -20,7 +20,7 @@ use crate::{
     group::settings::{next, servers, started},
     pop::basics::{self as consumer, PATIENCE, from_start, send},
     support::{
-        relay::relayed_client,
+        relay::{client_without_topic_settings, relayed_client},
         rmq,
         setup::{BUDGET, client, client_at, cluster, cluster_for_consumers, cluster_of_version_four, pair},
     },
@@ -307,10 +307,22 @@ async fn a_member_retries_and_gives_up_single_messages_of_a_batch_that_is_one_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unordered_pop_refuses_a_topic_of_batches_and_leaves_its_messages_to_a_member() {
+    let (cluster, name) = (cluster_for_consumers(), "record-refused");
+    store_batch(cluster, name, &["first", "second"]);
+    let refused = from_start(&client(cluster), name, name).build().unwrap();
+    let error = consumer::refusal(&refused).await;
+    assert!(matches!(error, ReceiveError::BatchTopic { .. }) && error.is_permanent(), "{error}");
+    refused.shutdown(BUDGET).await;
+    let member = started(member(&client(cluster), name)).await;
+    assert_eq!([next(&member).await.message_id(), next(&member).await.message_id()], ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pop_delivers_each_unprocessed_message_of_a_batch_that_is_one_record_again() {
     let (cluster, name) = (cluster_for_consumers(), "record-of-pop");
     store_batch(cluster, name, &["acked", "retried", "released", "dead", "dropped", "buffered"]);
-    let client = client(cluster);
+    let client = client_without_topic_settings(cluster);
     let build = || from_start(&client, name, name).poll_time(SECOND).invisible_time(10 * SECOND).build();
     let first = build().unwrap();
     consumer::next(&first).await.ack().await.unwrap();

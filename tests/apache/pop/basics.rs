@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use crate::support::{
+    relay::client_without_topic_settings,
     setup::{BUDGET, client, cluster, cluster_for_consumers, cluster_of_version_four},
     workload,
 };
@@ -36,7 +37,8 @@ async fn batches_that_are_stored_as_one_record_arrive_as_apaches_consumer_receiv
     let cluster = cluster_for_consumers();
     cluster.create_topic_of_batches("batches", 1).expect("a running broker");
     let sent = send_with_java(cluster, "batches");
-    assert_received(cluster, &client(cluster), "batches", sent.into_iter().collect()).await;
+    assert_received(cluster, &client_without_topic_settings(cluster), "batches", sent.into_iter().collect())
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

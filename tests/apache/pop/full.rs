@@ -9,7 +9,10 @@ use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{
     pop::basics::{PATIENCE, from_start, next, send},
-    support::setup::{BUDGET, client, cluster_for_consumers},
+    support::{
+        relay::client_without_topic_settings,
+        setup::{BUDGET, cluster_for_consumers},
+    },
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,7 +22,7 @@ async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_s
     cluster.create_topic("acked", 4).expect("a running broker");
     cluster.create_topic("sent", 4).expect("a running broker");
     send_batches(cluster, "kept");
-    let client = client(cluster);
+    let client = client_without_topic_settings(cluster);
     send(&client, (0..ACKS).map(|number| Message::new("acked", number.to_string()))).await;
 
     // Its batch does not expire, however long the acks take.

@@ -33,7 +33,7 @@ async fn filters_and_queries_find_each_message_of_a_batch_in_a_batch_queue() {
         ("batches-by-tag", MessageFilter::tags(["red"])),
         ("batches-by-property", MessageFilter::Sql("colour = 'red'".into())),
     ] {
-        let consumer = from_start(&client, group, topic).filter(filter).build().unwrap();
+        let consumer = from_start(&client, group, topic).ordered().filter(filter).build().unwrap();
         let mut received = BTreeSet::new();
         while received.len() < red.len() {
             let delivery = next(&consumer).await;

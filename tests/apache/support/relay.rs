@@ -22,6 +22,18 @@ where
     builder.connector(Arc::new(Relay(Arc::new(hook)))).build().expect("the settings are valid")
 }
 
+/// A client to which brokers do not tell the settings of a topic, as for an account without `GET` on it.
+pub(crate) fn client_without_topic_settings(cluster: &Cluster) -> Client {
+    const GET_TOPIC_CONFIG: i32 = 351;
+    const UNKNOWN_REQUEST: i32 = 9_999;
+    relayed_client(cluster, async |mut header: Value| {
+        if header["code"] == GET_TOPIC_CONFIG {
+            header["code"] = UNKNOWN_REQUEST.into();
+        }
+        header
+    })
+}
+
 struct Relay<H>(Arc<H>);
 
 impl<H, F> Connector for Relay<H>

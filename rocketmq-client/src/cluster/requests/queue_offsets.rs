@@ -21,7 +21,11 @@ use crate::{
     },
     observe::log::FailureLogger,
     protocol::{
-        admin::{group_progress::GetTimeSpans, topic_config::GetTopicConfig, topic_stats::GetTopicStats},
+        admin::{
+            group_progress::GetTimeSpans,
+            topic_config::{GetTopicConfig, TopicConfigBody},
+            topic_stats::GetTopicStats,
+        },
         code,
         consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
         offsets::{
@@ -172,10 +176,14 @@ impl<'a> QueueOffsets<'a> {
     /// Whether the topic is compacted, so that it may have messages before the first offset that the broker
     /// reports. This needs the same permission as the query for that offset.
     pub(crate) async fn is_compacted(&self) -> Result<bool, OperationError> {
+        Ok(self.settings().await?.is_some_and(|config| config.is_compacted()))
+    }
+
+    /// The settings of the topic. `None` if the broker does not have it.
+    pub(crate) async fn settings(&self) -> Result<Option<TopicConfigBody>, OperationError> {
         let request = GetTopicConfig { topic: self.topic };
         let config = operation::call(self.transport, self.peer, &request, Bytes::new(), self.options).await?;
-        let config = config.map_err(|reason| OperationError::Unreadable { content: "settings", reason })?;
-        Ok(config.is_some_and(|config| config.is_compacted()))
+        config.map_err(|reason| OperationError::Unreadable { content: "settings", reason })
     }
 
     /// The offset of the first message that was stored at `time_ms` or later, or else the end of the queue.

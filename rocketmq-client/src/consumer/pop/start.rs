@@ -5,9 +5,9 @@
 //! queue that is added later, or whose broker is reached late. So the consumer stores the start of a new
 //! group itself, and its requests ask for the earliest message.
 
-mod compacted;
 mod past_end;
 mod pulled;
+mod unsuitable;
 
 use std::{
     borrow::Cow,
@@ -186,7 +186,7 @@ impl BrokerStarts {
             Ok(prepared) => {
                 self.check_ends(peer, broker, prepared.used).await.map_err(failed)?;
                 if let Some(error) =
-                    compacted::refusal(&self.group.store, peer, &queues).await.map_err(failed)?
+                    unsuitable::refusal(&self.group.store, peer, &queues, self.order).await.map_err(failed)?
                 {
                     return Err(error);
                 }

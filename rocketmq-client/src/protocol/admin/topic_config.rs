@@ -35,6 +35,11 @@ impl TopicConfigBody {
     pub(crate) fn is_compacted(&self) -> bool {
         self.attributes.get("cleanup.policy").is_some_and(|policy| policy == "COMPACTION")
     }
+
+    /// Whether brokers store a batch from Java's producer as one record.
+    pub(crate) fn stores_batches(&self) -> bool {
+        self.attributes.get("queue.type").is_some_and(|kind| kind == "BatchCQ")
+    }
 }
 
 impl JsonBody for TopicConfigBody {}

@@ -68,7 +68,9 @@ impl MessageSource for PopSource {
 
     fn advice(&self, error: &ReceiveError) -> &'static str {
         match error {
-            ReceiveError::Proxy { .. } | ReceiveError::Compacted { .. } => "; try --mode pull",
+            ReceiveError::Proxy { .. } | ReceiveError::Compacted { .. } | ReceiveError::BatchTopic { .. } => {
+                "; try --mode pull"
+            }
             _ => "",
         }
     }
