@@ -15,7 +15,11 @@ use crate::{
     cluster::name_servers::list::NameServerPeers,
     core::ClientCore,
     error::operation::{OperationError, PeerFailure},
-    message::{namespace::is_shared, queue::MessageQueue, validate},
+    message::{
+        namespace::{REPLY_TOPIC, is_shared},
+        queue::MessageQueue,
+        validate,
+    },
     protocol::{
         admin::{
             cluster_info::{ClusterInfo, ListBrokers},
@@ -317,6 +321,9 @@ impl Admin {
 /// Whether one of the listed `brokers` has created `topic` for itself (`TopicConfigManager.init`).
 fn is_system_topic(topic: &str, brokers: &[ClusterInfo]) -> bool {
     let mut brokers = brokers.iter().flat_map(|list| &list.broker_addr_table);
+    if let Some(cluster) = topic.strip_suffix(REPLY_TOPIC) {
+        return brokers.any(|(_, broker)| cluster == broker.cluster);
+    }
     is_shared(topic)
         || topic.starts_with("RMQ_SYS_ROCKSDB_")
         || brokers.any(|(name, broker)| topic == name || topic == broker.cluster)

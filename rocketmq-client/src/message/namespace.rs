@@ -70,7 +70,7 @@ pub(crate) fn is_shared(name: &str) -> bool {
 const SEPARATOR: char = '%';
 const SHARED_PREFIXES: [&str; 2] = ["rmq_sys_", "CID_RMQ_SYS_"];
 /// The suffix of the topic through which brokers forward replies. The cluster name precedes it.
-const REPLY_TOPIC: &str = "_REPLY_TOPIC";
+pub(crate) const REPLY_TOPIC: &str = "_REPLY_TOPIC";
 const SHARED_TOPICS: [&str; 10] = [
     "BenchmarkTest",
     "CHECKPOINT_TOPIC",

@@ -4,7 +4,7 @@
 //! the order of messages without a sharding key, and a failure stops all keys.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -41,6 +41,7 @@ use crate::{
     protocol::{code, heartbeat::java_hash, produce::batch, status::StatusClass},
     runtime::{
         futures::{boxed, join_all},
+        sync::Mutex,
         system::spawn_blocking,
         tasks::joined,
     },
@@ -68,12 +69,21 @@ pub struct OrderedSender {
     route: OnceCell<Arc<PublishRoute>>,
     /// The bytes that brokers would confirm in a quarter of the timeout, at the pace of the last round.
     confirmed_bytes: AtomicUsize,
+    /// The brokers that have stored a single message without keys. For a compacted topic, a broker refuses
+    /// such a message only if it comes alone. Within a batch it is confirmed, but never delivered.
+    keys_optional: Mutex<BTreeSet<Arc<str>>>,
 }
 
 impl OrderedSender {
     /// A sender for `topic`. It uses the producer's settings, but not its hooks, spans or metrics.
     pub fn new(producer: Producer, topic: Arc<str>) -> Self {
-        Self { producer, topic, route: OnceCell::new(), confirmed_bytes: AtomicUsize::new(0) }
+        Self {
+            producer,
+            topic,
+            route: OnceCell::new(),
+            confirmed_bytes: AtomicUsize::new(0),
+            keys_optional: Mutex::default(),
+        }
     }
 
     /// The queue that the sharding key or the lite topic of `message` selects, if it has one.
@@ -140,6 +150,7 @@ impl OrderedSender {
         let timeout = producer.settings.timeout;
         let list = Sending {
             producer,
+            keys_optional: &self.keys_optional,
             messages,
             stop,
             ended: &ended,
@@ -190,6 +201,7 @@ impl OrderedSender {
 /// One call of [`OrderedSender::send`]. One task polls all its queues, so the atomics need no ordering.
 struct Sending<'a> {
     producer: &'a ProducerState,
+    keys_optional: &'a Mutex<BTreeSet<Arc<str>>>,
     messages: &'a [PlacedMessage],
     stop: &'a CancellationToken,
     ended: &'a (dyn Fn(usize, Result<SendReceipt, SendError>) + Sync),
@@ -219,8 +231,15 @@ impl Sending<'_> {
             let (request, rest) = indexes.split_at(count);
             let after_last = request[count - 1] + 1;
             self.tried.fetch_max(after_last, Relaxed);
-            if count == 1 {
-                self.end(first, boxed(self.send_alone(&self.messages[first])).await);
+            let placed = &self.messages[first];
+            // Version 4 stores an empty body, but version 5 does so only within a batch.
+            let needs_batch = placed.is_copy && placed.message.body().is_empty() && first >= alone_until;
+            if count == 1 && !needs_batch {
+                let outcome = boxed(self.send_alone(placed)).await;
+                if outcome.is_ok() && placed.message.keys().is_empty() {
+                    self.keys_optional.lock().insert(Arc::clone(placed.queue.shared_broker()));
+                }
+                self.end(first, outcome);
                 indexes = rest;
                 continue;
             }
@@ -239,12 +258,14 @@ impl Sending<'_> {
     /// How many of the messages at `indexes` go into the next request. At least one.
     fn count_sharing(&self, indexes: &[usize]) -> usize {
         let ProducerState { batcher, settings, .. } = self.producer;
+        let keys_optional = self.keys_optional.lock().contains(self.messages[indexes[0]].queue.broker());
         let mut bytes = 0;
         let fits = |index: &&usize| {
             let message = &self.messages[**index].message;
             bytes += batch::size_bound(message);
             bytes <= batcher.max_bytes()
                 && may_share(self.producer, message)
+                && (keys_optional || !message.keys().is_empty())
                 && message.check_content(settings.max_message_size).is_ok()
         };
         indexes.iter().take(batcher.limits.max_messages).take_while(fits).count().max(1)

@@ -35,6 +35,17 @@ async fn one_queue() -> EmbeddedBroker {
 }
 
 #[tokio::test]
+async fn a_group_whose_offset_is_past_the_end_does_not_count_as_done() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    orders::store(&source, 0..1).await;
+    let offsets = client(&source).offsets().timeout(PATIENCE);
+    let queue = offsets.queues("t").await.unwrap().remove(0);
+    offsets.commit("mover", [(queue, 1_000)]).await.into_complete().unwrap();
+    let ended = rmq(&copy_line(&source, &target)).await;
+    assert!(ended.code == Some(1) && ended.err.contains("past the end"), "{ended:?}");
+}
+
+#[tokio::test]
 async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     let (source, target, line) = clusters(200).await;
     // The source's other requests, such as commits, depend on the time and not on the number of messages.

@@ -80,10 +80,14 @@ async fn a_restore_stops_at_its_first_failure_and_says_where_to_continue() {
 #[tokio::test]
 async fn a_failed_line_without_an_order_stops_nothing() {
     let (target, line) = target().await;
-    let input = br#"{"body":"a","sharding_key":"k"}
-        {"body":""}
-        {"body":"b","sharding_key":"k"}"#;
-    let ended = rmq_with_input(&format!("{line} --file -"), input).await;
+    let long = "x".repeat(5 << 20);
+    let input = format!(
+        r#"{{"body":"a","sharding_key":"k"}}
+        {{"body":""}}
+        {{"body":"{long}"}}
+        {{"body":"b","sharding_key":"k"}}"#
+    );
+    let ended = rmq_with_input(&format!("{line} --file -"), input.as_bytes()).await;
     assert!(ended.code == Some(1) && !ended.out.contains("continue"), "{ended:?}");
     assert_eq!(target.stored_count("t"), 2);
 }

@@ -6,7 +6,10 @@ use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageFilter, MessageQ
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::process::{PATIENCE, ProcessOutput, rmq};
+use crate::{
+    orders::{set_fault, struck},
+    process::{PATIENCE, ProcessOutput, rmq, until},
+};
 
 async fn run(broker: &EmbeddedBroker, line: &str, code: i32) -> ProcessOutput {
     let ended = rmq(&format!("{line} -n {}", broker.namesrv())).await;
@@ -51,6 +54,32 @@ async fn a_used_group_is_told_why_it_does_not_begin_at_the_earliest_message() {
             );
         }
     }
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_pull_by_default_fails_if_pop_retries_have_appeared_meanwhile() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    set_fault(&broker, "code=11,delay=1");
+    let retry = async {
+        until(|| struck(&broker) > 0).await;
+        run(&broker, "topic create -t %RETRY%g_t --queues 1", 0).await;
+    };
+    let (ended, ()) = tokio::join!(run(&broker, "consume -t t -g g --idle-timeout 15", 1), retry);
+    assert!(ended.err.contains("run the command again"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_consumer_of_another_topic_does_not_decide_the_mode() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).topic("other", 1).start().await.unwrap();
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+    let consumer = client.pull_consumer("g", "other").build().unwrap();
+    run(&broker, "produce -t other", 0).await;
+    timeout(PATIENCE, consumer.receive()).await.unwrap().unwrap().ack();
+    while !run(&broker, "group describe -g g --output json", 0).await.out.contains("\"id\"") {}
+    run(&broker, "produce -t t", 0).await;
+    run(&broker, "consume -t t -g g --count 1", 0).await;
+    run(&broker, "consume -t other -g g --count 1", 2).await;
 }
 
 #[tokio::test]

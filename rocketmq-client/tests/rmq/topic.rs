@@ -40,12 +40,16 @@ async fn a_created_topic_is_at_the_selected_brokers_and_in_the_list() {
     let created = create("--topic some --brokers broker-2,broker-0").await;
     assert_eq!(created.out, "some created at broker-0\nsome created at broker-2\n", "{created:?}");
     assert_eq!(create("--topic clustered --cluster DefaultCluster").await.out.lines().count(), 3);
+    for cluster in ["DefaultCluster", "ORDER"] {
+        create(&format!("--topic {cluster}_REPLY_TOPIC")).await;
+    }
 
     let listed = rmq(&format!("topic list --namesrv {namesrv}")).await;
-    assert_eq!((listed.code, listed.out.as_str()), (Some(0), "clustered\neverywhere\nsome\n"));
-    assert!(
-        rmq(&format!("topic list --all --namesrv {namesrv}")).await.out.starts_with("TBW102\nclustered\n")
+    assert_eq!(
+        (listed.code, listed.out.as_str()),
+        (Some(0), "ORDER_REPLY_TOPIC\nclustered\neverywhere\nsome\n")
     );
+    assert!(rmq(&format!("topic list --all --namesrv {namesrv}")).await.out.contains("TBW102\nclustered\n"));
     let offsets = rmq(&format!("offsets --namesrv {namesrv} --topic everywhere")).await;
     assert_eq!(offsets.out.lines().count(), 1 + 6, "{offsets:?}");
 }

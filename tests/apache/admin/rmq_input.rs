@@ -1,8 +1,8 @@
-//! `rmq` copies messages and filters them by SQL, with the real broker.
+//! `rmq` restores, filters and consumes messages, with the real broker.
 
 use std::fs;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{rmq, setup::cluster_for_consumers};
 
@@ -34,4 +34,43 @@ fn messages_that_match_an_expression_are_copied_with_tag_keys_and_properties() {
             ["fruit", "a b", "9"]
         );
     }
+}
+
+/// Restores `count` lines with this `body` and without keys to queue 0 of `topic`.
+async fn restore(topic: &str, body: &str, count: usize) -> (Option<i32>, String) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("backup.jsonl");
+    let line = json!({ "msg_id": "1", "broker": "old", "queue_id": 0, "body": body });
+    fs::write(&file, format!("{line}\n").repeat(count)).expect("a temporary folder");
+    let namesrv = cluster_for_consumers().namesrv();
+    let options = format!("-n {namesrv} --input json --timeout 20s --attempts 2");
+    rmq::words(&format!("produce -t {topic} --file {} {options}", file.display())).await
+}
+
+/// Within a batch, the broker would confirm them, and never deliver them.
+#[tokio::test]
+async fn messages_without_keys_are_not_restored_to_a_compacted_topic() {
+    cluster_for_consumers().create_compacted_topic("rmq-keyless", 1).expect("a running broker");
+    let (code, text) = restore("rmq-keyless", "body", 10).await;
+    assert!(code == Some(1) && text.contains("key is missing"), "{text}");
+}
+
+#[tokio::test]
+async fn an_empty_body_of_version_four_is_restored() {
+    cluster_for_consumers().create_topic("rmq-empty", 1).expect("a running broker");
+    let (code, text) = restore("rmq-empty", "", 2).await;
+    assert!(code == Some(0) && text.contains("2 of 2"), "{text}");
+}
+
+/// Only POP delivers by priority.
+#[tokio::test]
+async fn a_topic_with_priorities_is_popped_without_a_mode() {
+    let cluster = cluster_for_consumers();
+    cluster.create_typed_topic("rmq-priorities", 8, "PRIORITY").expect("a running broker");
+    let run =
+        async |line: &str| rmq::words(&format!("{line} -t rmq-priorities -n {}", cluster.namesrv())).await;
+    let sent = run("produce --priority 3 --timeout 20s").await;
+    assert_eq!(sent.0, Some(0), "{sent:?}");
+    let (code, text) = run("consume -g rmq-priorities --count 1 --idle-timeout 1m").await;
+    assert!(code == Some(0) && text.contains("returned to the brokers"), "{text}");
 }

@@ -60,7 +60,13 @@ impl RunningMembers {
             }
         };
         _ = timeout(ASK_TIMEOUT, ask_all).await;
-        Self { namespace: client.routes.namespace().clone(), readings }
+        let namespace = client.routes.namespace().clone();
+        let is_read =
+            |reading: &Reading| topics.iter().any(|topic| namespace.qualify(topic) == reading.topic);
+        // A pull or POP consumer affects only its own topic.
+        readings
+            .retain(|id, reported| takes_a_share(id) || reported.is_empty() || reported.iter().any(is_read));
+        Self { namespace, readings }
     }
 
     /// Whether a member is of this `kind`.

@@ -54,15 +54,25 @@ pub(crate) async fn run(mut args: ConsumeArgs) -> Result<ExitCode, CommandError>
     {
         args.mode = ModeArg::Pop;
     }
+    let pulls_by_default = (args.requested_mode, args.mode) == (None, ModeArg::Pull);
     match in_mode(client, &args, members, &interrupt).await {
         // Brokers filter by SQL for POP even without this setting.
-        Err(CommandError::Failed(reason))
-            if (args.requested_mode, args.mode) == (None, ModeArg::Pull)
-                && reason.contains("enablePropertyFilter") =>
-        {
+        Err(CommandError::Failed(reason)) if pulls_by_default && reason.contains("enablePropertyFilter") => {
             stderr::print("note: using --mode pop, because --sql needs enablePropertyFilter=true otherwise");
             args.mode = ModeArg::Pop;
             in_mode(client, &args, members, &interrupt).await
+        }
+        // A run without a count is expected to leave nothing behind.
+        Ok(_)
+            if pulls_by_default
+                && args.count.is_none()
+                && interrupt.run_until_cancelled(history::has_pop_retry_topic(client, &args)).await
+                    == Some(true) =>
+        {
+            Err(CommandError::failed(
+                "an earlier POP consumer of the group has left retries, which a pull does not read; run the \
+                 command again to get them",
+            ))
         }
         ended => ended,
     }

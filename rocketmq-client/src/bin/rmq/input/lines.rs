@@ -161,11 +161,7 @@ impl LineFormat {
             }
             Self::Json { topic, keeps_queue } => {
                 let input = json::message(text, topic, *keeps_queue, ignored)?;
-                return Ok(input.map(|input| match input.message.body().len() as u64 {
-                    // The original was compressed, and the copy will be.
-                    bytes if bytes > LONGEST && !input.is_copy => InputLine::TooLong { bytes },
-                    _ => InputLine::Message(Box::new(input)),
-                }));
+                return Ok(input.map(|input| InputLine::Message(Box::new(input))));
             }
         };
         let bytes = body.len() as u64;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rocketmq_client::{
-    Client, MessageQueue,
+    Client, MessageQueue, TopicMessageType,
     cli_bridge::{MemberKind, copies::retry_topics, fill_all},
 };
 use rocketmq_transport::Excerpt;
@@ -30,17 +30,17 @@ pub(super) async fn needs_pop(
     })
 }
 
-/// Whether the group uses POP. The error says why no mode is safe by default.
+/// Whether the group uses POP, or the topic needs it. The error says why no mode is safe by default.
 async fn group_pops(client: &Client, args: &ConsumeArgs, members: &Members) -> Result<bool, &'static str> {
     let group = &*args.group;
-    let [retry_topic, first, second] = retry_topics(client, group, &args.topics[0]);
-    let (running, retry_offsets, has_first, has_second) = tokio::join!(
+    let [retry_topic, ..] = retry_topics(client, group, &args.topics[0]);
+    let (running, retry_offsets, has_pop_retries, has_priorities) = tokio::join!(
         members.get(client, args),
         // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
         // ordinary consumer permissions suffice to read them.
         committed(client, group, &retry_topic),
-        is_retry_topic_of(client, group, &first),
-        is_retry_topic_of(client, group, &second)
+        has_pop_retry_topic(client, args),
+        has_priorities(client, &args.topics[0])
     );
     if running.include(MemberKind::Pulls) {
         Err("another consumer of this group is running, and does not use POP")
@@ -50,13 +50,27 @@ async fn group_pops(client: &Client, args: &ConsumeArgs, members: &Members) -> R
         Err(
             "this group has been used by members that divide the queues, whose retries only --mode group reads",
         )
-    } else if has_first || has_second {
+    } else if has_pop_retries {
         Ok(true)
     } else if running.include(MemberKind::Unknown) {
         Err("another consumer of this group is running, and it is unknown whether it uses POP")
     } else {
-        Ok(false)
+        Ok(has_priorities)
     }
+}
+
+/// Whether `topic` has the message type `priority`. Only POP delivers its messages in that order.
+async fn has_priorities(client: &Client, topic: &str) -> bool {
+    let brokers = client.admin().timeout(TIMEOUT).topic_settings(topic).await.unwrap_or_default();
+    brokers.into_iter().flat_map(|it| it.result).any(|it| it.message_type == Some(TopicMessageType::Priority))
+}
+
+/// Whether the group has a POP retry topic. A broker creates it only when the first retry is due.
+pub(super) async fn has_pop_retry_topic(client: &Client, args: &ConsumeArgs) -> bool {
+    let [_, first, second] = retry_topics(client, &args.group, &args.topics[0]);
+    let exists = |topic| is_retry_topic_of(client, &args.group, topic);
+    let (has_first, has_second) = tokio::join!(exists(&first), exists(&second));
+    has_first || has_second
 }
 
 /// Whether POP's retry `topic` exists for `group`. `%RETRY%billing_orders` may instead belong to a group

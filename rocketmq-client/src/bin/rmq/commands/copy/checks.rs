@@ -3,7 +3,7 @@
 use std::{error::Error, fmt::Display, time::Duration};
 
 use rocketmq_client::{
-    Admin, AdminError, Client, GroupQueue, MessageQueue, Offsets, OffsetsError, TopicBroker,
+    Admin, AdminError, Client, GroupQueue, MessageQueue, Offsets, TopicBroker,
     cli_bridge::{
         copies::{is_group, qualified, retry_topics},
         other_member,
@@ -152,19 +152,28 @@ async fn count_waiting(from: &Topic<'_>, group: &str, topic: &str) -> Result<i64
     let of_broker =
         |it: TopicBroker| (0..it.read_queues).map(move |id| MessageQueue::new(topic, &*it.name, id));
     let queues = Vec::from_iter(route.into_iter().flat_map(of_broker));
-    Ok(unread(&from.offsets, group, &from.offsets.latest(queues).await.into_complete()?).await?)
+    unread(&from.offsets, group, &from.offsets.latest(queues).await.into_complete()?).await
 }
 
-/// The number of offsets before `ends` that `group` has not passed.
+/// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and so
+/// says nothing about the messages that the queue has now.
 pub(super) async fn unread(
     offsets: &Offsets,
     group: &str,
     ends: &[(MessageQueue, i64)],
-) -> Result<i64, OffsetsError> {
+) -> Result<i64, Box<dyn Error>> {
     let ends = Vec::from_iter(ends.iter().filter(|(_, end)| *end > 0));
     let queues = || Vec::from_iter(ends.iter().map(|(queue, _)| queue.clone()));
     let (firsts, committed) = tokio::join!(offsets.earliest(queues()), offsets.committed(group, queues()));
-    let starts = firsts.into_complete()?.into_iter().zip(committed.into_complete()?);
+    let committed = committed.into_complete()?;
+    if let Some((_, (queue, _))) = committed.iter().zip(&ends).find(|((_, it), (_, end))| *it > Some(*end)) {
+        return Err(format!(
+            "the group's offset is past the end of {queue}, which was recreated or has lost messages; use \
+             another group, or reset this one with `rmq group reset`"
+        )
+        .into());
+    }
+    let starts = firsts.into_complete()?.into_iter().zip(committed);
     let starts = starts.map(|((_, first), (_, committed))| first.max(committed.unwrap_or(0)));
     Ok(starts.zip(ends).map(|(start, (_, end))| (end - start).max(0)).sum())
 }

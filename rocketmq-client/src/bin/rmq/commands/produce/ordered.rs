@@ -103,6 +103,7 @@ impl OrderedRun<'_> {
             Ok(input) => input,
             Err(bytes) => {
                 self.flush_before(position).await?;
+                // Nothing of the line was kept, so it may have had an order.
                 self.has_order = true;
                 worker.report.add(&SendEvent::too_long(position.seq, bytes, worker.budget), 0);
                 return Break(());
