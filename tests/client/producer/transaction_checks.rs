@@ -196,13 +196,13 @@ async fn checks_about_ended_transactions_are_answered_without_a_checker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_during_a_shutdown_is_no_warning() {
+async fn a_check_during_a_shutdown_is_answered_without_a_warning() {
     let (log, proxy) = (LogSink::install(), Proxy::default());
     let producer = slow_checker(&proxy).await;
     proxy.check("before", 0, b"apples").await;
     sleep(SECOND).await;
     tokio::join!(producer.shutdown(60 * SECOND), proxy.check("during", 0, b"apples"));
-    assert_eq!(lock(&proxy.answers).len(), 1);
+    assert_eq!(lock(&proxy.answers).len(), 2);
     assert!(log.lines().iter().all(|line| line.level != tracing::Level::WARN), "{:?}", log.lines());
 }
 
@@ -370,6 +370,23 @@ async fn a_shutdown_fails_a_waiting_commit_and_the_client_does_not_wait_for_it_a
     let (committed, report) = tokio::join!(biased; transaction.commit(), producer.shutdown(10 * SECOND));
     assert_eq!((committed.unwrap_err().certainty(), report.unregistered), (Certainty::Unknown, 1));
     assert_eq!((client.shutdown(HOUR).await.unconfirmed_commits, began.elapsed().as_secs()), (1, 9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_checker_answers_for_other_producers_while_a_shutdown_waits_for_commits() {
+    let proxy = Proxy::default();
+    let producer = slow_checker(&proxy).await;
+    let (own, transaction) = begin(&producer, message()).await;
+    transaction.commit().await.unwrap();
+    let checks = async {
+        for id in ["other", &own] {
+            sleep(5 * SECOND).await;
+            proxy.check(id, 0, b"apples").await;
+        }
+    };
+    let (report, ()) = tokio::join!(producer.shutdown(60 * SECOND), checks);
+    assert_eq!(*lock(&proxy.answers), [(own, COMMIT), ("other".to_owned(), COMMIT)]);
+    assert_eq!((report.unconfirmed_commits, report.unregistered), (0, 1));
 }
 
 /// Another producer of the group may have answered the check.

@@ -191,8 +191,9 @@ impl TransactionCheckers {
         let (mut message, _room) = self.read(&header, request).await?;
         let with_checker =
             message.property(PRODUCER_GROUP).map_or_else(Vec::new, |group| self.of_group(group));
-        let Some((check, checker)) = with_checker.iter().find(|(_, checker)| !checker.member.is_closed())
-        else {
+        // The broker asks one producer in each round, so one that shuts down answers until it unregisters.
+        let running = with_checker.iter().filter(|(_, checker)| !checker.member.is_stopped());
+        let Some((check, checker)) = running.min_by_key(|(_, checker)| checker.member.is_closed()) else {
             let message_id = Excerpt::name(&header.message_id);
             if with_checker.is_empty() {
                 tracing::warn!(
@@ -201,7 +202,7 @@ impl TransactionCheckers {
                      group; the transaction remains undecided"
                 );
             } else {
-                tracing::debug!(peer = %broker, %message_id, "a check during a shutdown is left to another producer");
+                tracing::debug!(peer = %broker, %message_id, "a check after a shutdown is left to another producer");
             }
             return Ok(());
         };
