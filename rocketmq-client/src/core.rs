@@ -11,7 +11,7 @@ pub(crate) mod trace;
 use std::{slice, sync::Arc, time::Duration};
 
 use rocketmq_transport::{RequestDeadline, Transport, TransportConfig};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::DropGuard;
 
 pub use self::shutdown::ShutdownReport;
@@ -74,6 +74,9 @@ pub(crate) struct ClientCore {
     /// Whether the client may request a broker's settings. With access control they contain passwords, which
     /// must not travel without TLS.
     pub(crate) may_read_broker_settings: bool,
+    /// One permit for each retained byte of the sends that wait for one broker. It has half of the client's
+    /// limit, which leaves the other half to the healthy brokers.
+    pub(crate) parked_bytes: Semaphore,
     pub(crate) routes: Routes,
     pub(crate) brokers: HealthMonitor,
     pub(crate) log: FailureLogger,
@@ -103,6 +106,7 @@ impl ClientCore {
     pub(crate) fn new(settings: ClientSettings) -> Result<Self, BuildError> {
         let name_servers = settings.checked_name_servers()?;
         let config = settings.transport.clone();
+        let max_parked = usize::try_from(config.client_limit.bytes / 2).unwrap_or(usize::MAX);
         let addresses = settings.checked_addresses()?;
         let namespace = settings.checked_namespace()?;
         let identity = settings.checked_identity()?;
@@ -138,6 +142,7 @@ impl ClientCore {
             Arc::new(Registration::new(registrar, subscriptions, brokers.clone(), tasks.clone()));
         Ok(Self {
             bulk: transport.bulk(),
+            parked_bytes: Semaphore::new(max_parked.min(Semaphore::MAX_PERMITS)),
             transport,
             config,
             may_read_broker_settings,

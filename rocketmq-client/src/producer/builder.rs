@@ -291,7 +291,8 @@ impl ProducerBuilder {
     ///
     /// To receive checks, the producer stays registered with all brokers of its topics, however long it is
     /// idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has
-    /// run, and the last 1,024 other topics that it sent to.
+    /// run, and the last 1,024 other topics that it sent to. During a shutdown, the function is called until
+    /// the producer unregisters.
     ///
     /// Each check runs in its own task, limited by the transport's
     /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out,
@@ -393,7 +394,8 @@ impl ProducerBuilder {
     ///
     /// A message that is larger than the limit is accepted once all others have finished. This setting bounds
     /// memory use. Even below it, `submit` accepts only what the brokers can store within the
-    /// [`timeout`](Self::timeout).
+    /// [`timeout`](Self::timeout). Messages whose keys belong to a broker that is absent, unreachable or not
+    /// durable may use half of the limit.
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
         self

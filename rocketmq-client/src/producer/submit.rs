@@ -206,9 +206,23 @@ struct Submission<'p> {
     span: Option<Box<Span>>,
 }
 
-/// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait, with the full window
-/// if that is the reason.
-type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Option<FullWindow>)>>;
+/// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait.
+type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Wait)>>;
+
+/// What a message has to wait for.
+enum Wait {
+    Window(FullWindow),
+    /// The capacity for messages whose broker is stalled.
+    StalledPermit,
+    /// Memory, its route, or its key's earlier messages in another queue.
+    Other,
+}
+
+/// The capacity that a call has taken, and hands over to its message.
+struct Permits<'p> {
+    memory: Option<SendPermit<'p>>,
+    stalled: Option<SendPermit<'p>>,
+}
 
 impl<'p> Submission<'p> {
     /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key
@@ -216,7 +230,8 @@ impl<'p> Submission<'p> {
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         let producer = self.producer;
         let batcher = &self.producer.batcher;
-        let mut permit = Some(batcher.permits.take(batch::size_bound(&message)).await);
+        let size = batch::size_bound(&message);
+        let mut permits = Permits { memory: Some(batcher.permits.take(size).await), stalled: None };
         let mut places = WaitPlaces::default();
         loop {
             let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
@@ -230,13 +245,20 @@ impl<'p> Submission<'p> {
             };
             // Subscribe before trying to join, so that no wake-up is missed.
             let finished = batcher.finished.notified();
-            let full;
-            (message, full) = match self.join(message, &mut permit, &route, &places, Instant::now()) {
+            let wait;
+            (message, wait) = match self.join(message, &mut permits, &route, &places, Instant::now()) {
                 Ok(submitted) => return submitted,
                 Err(waiting) => *waiting,
             };
-            match full {
-                Some(window) => {
+            match wait {
+                Wait::StalledPermit => {
+                    // Hold nothing that the messages for healthy brokers need.
+                    (places, permits.memory) = (WaitPlaces::default(), None);
+                    permits.stalled = Some(batcher.stalled_permits.take(size).await);
+                    permits.memory = Some(batcher.permits.take(size).await);
+                    continue;
+                }
+                Wait::Window(window) => {
                     if places.advance(window).await == Advance::TryAgain {
                         continue;
                     }
@@ -246,7 +268,7 @@ impl<'p> Submission<'p> {
                 }
                 // The key has moved to another queue. Let other callers pass while its earlier messages
                 // finish.
-                None => places = WaitPlaces::default(),
+                Wait::Other => places = WaitPlaces::default(),
             }
             finished.await;
         }
@@ -259,23 +281,24 @@ impl<'p> Submission<'p> {
         if let Err(error) = message.check_content(settings.max_message_size) {
             return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
         }
-        let mut permit = batcher.permits.try_take(batch::size_bound(&message));
+        let mut permits =
+            Permits { memory: batcher.permits.try_take(batch::size_bound(&message)), stalled: None };
         match client.routes.cached(message.topic(), self.called) {
-            Some(route) if permit.is_some() => {
-                self.join(message, &mut permit, &route, &WaitPlaces::default(), self.called)
+            Some(route) if permits.memory.is_some() => {
+                self.join(message, &mut permits, &route, &WaitPlaces::default(), self.called)
             }
             // The message has to wait for memory or for its route.
-            _ => Err(Box::new((message, None))),
+            _ => Err(Box::new((message, Wait::Other))),
         }
     }
 
-    /// Adds the message to a batch, which takes over the `permit`. The topic needs no validation, since it
+    /// Adds the message to a batch, which takes over the `permits`. The topic needs no validation, since it
     /// has a route.
     #[inline(always)]
     fn join(
         &self,
         message: Message,
-        permit: &mut Option<SendPermit<'p>>,
+        permits: &mut Permits<'p>,
         route: &PublishRoute,
         places: &WaitPlaces,
         now: Instant,
@@ -303,30 +326,32 @@ impl<'p> Submission<'p> {
         entry.span.clone_from(&self.span);
         let header = if joining == Joining::SubmittedAlone { HEADER_BYTES } else { 0 };
         entry.charge = u32::try_from(entry.size + header).unwrap_or(u32::MAX);
+        if queue.as_ref().is_some_and(|queue| producer.client.brokers.is_stalled(route, queue, now)) {
+            // Do not let a stalled broker fill the link window or the memory that all brokers share.
+            (entry.charge, entry.is_stalled) = (0, true);
+            permits.stalled = permits.stalled.take().or_else(|| batcher.stalled_permits.try_take(entry.size));
+            if permits.stalled.is_none() {
+                return Err(Box::new((entry.message, Wait::StalledPermit)));
+            }
+        } else {
+            permits.stalled = None;
+        }
         let joined = match &queue {
             None => batcher.join_unordered(entry, joining, places),
-            Some(queue) => {
-                if producer.client.brokers.is_stalled(route, queue, now) {
-                    // Do not let a stalled broker fill the link window that all brokers share.
-                    entry.charge = 0;
-                }
-                batcher.join_ordered(queue, entry, joining, places)
-            }
+            Some(queue) => batcher.join_ordered(queue, entry, joining, places),
         };
         let (slot, needs_task) = match joined {
             Ok(joined) => joined,
             Err(returned) => {
                 return match *returned {
                     (entry, NotJoined::Paused(kind)) => refuse(entry.message, kind),
-                    (entry, NotJoined::Moved) => Err(Box::new((entry.message, None))),
-                    (entry, NotJoined::Full(window)) => Err(Box::new((entry.message, Some(window)))),
+                    (entry, NotJoined::Moved) => Err(Box::new((entry.message, Wait::Other))),
+                    (entry, NotJoined::Full(window)) => Err(Box::new((entry.message, Wait::Window(window)))),
                 };
             }
         };
-        if let Some(permit) = permit.take() {
-            // The sending task releases the permit in `Batcher::finish`.
-            permit.forget();
-        }
+        // The sending task releases the permits in `Batcher::finish`.
+        permits.memory.take().into_iter().chain(permits.stalled.take()).for_each(SendPermit::forget);
         if needs_task {
             match queue {
                 Some(queue) => QueueTask::spawn(producer.clone(), queue, &Handle::current()),

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use rocketmq_client::{Message, Producer, ProducerBuilder, SendError, SendOptions, WhenUnreachable};
-use rocketmq_transport::{Certainty, Limit, test_support::LogSink};
+use rocketmq_transport::{Certainty, Limit, TransportConfig, test_support::LogSink};
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::support::{
     group_brokers::text,
@@ -201,7 +201,7 @@ async fn sends_that_wait_for_an_absent_broker_delay_no_others() {
 
     // This is more than all brokers together may have in flight at first.
     let large = |key| Message::new("orders", vec![0; 200_000]).with_sharding_key(key).unwrap();
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     let held = producer.submit(large("1")).await.unwrap();
     producer.submit(large("0")).await.unwrap().await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
@@ -211,6 +211,81 @@ async fn sends_that_wait_for_an_absent_broker_delay_no_others() {
 #[tokio::test(start_paused = true)]
 async fn without_a_hold_keys_move_at_once() {
     let (producer, routes) = started(|it| it.key_hold(Duration::ZERO)).await;
+    change(&routes, route("ac")).await;
+    assert_eq!(brokers_of_keys(&producer).await, "acacac");
+}
+
+/// Like [`keyed`], with a body of 128 KiB.
+fn large(key: u8) -> Message {
+    Message::new("orders", vec![0; 128 << 10]).with_sharding_key(key.to_string()).expect("a valid key")
+}
+
+#[tokio::test(start_paused = true)]
+async fn submitted_messages_that_wait_for_an_absent_broker_leave_capacity_for_others() {
+    for limit in [Limit { requests: 8, bytes: 1 << 30 }, Limit { requests: 1_000, bytes: 1 << 20 }] {
+        let network = network();
+        let (_, routes) = network.changing_name_server(route("abc"));
+        let producer = network.producer().max_submitted(limit).timeout(60 * SECOND).build().unwrap();
+        producer.send(keyed(0)).await.unwrap();
+        let submit = async |key| producer.submit(large(key)).await.unwrap().await.unwrap();
+        let other = async || {
+            sleep(MS).await;
+            let began = Instant::now();
+            submit(0).await;
+            assert_eq!(began.elapsed(), Duration::ZERO, "{limit:?}");
+            routes.set(route("abc"));
+        };
+        // The second round shows that the first has returned its capacity.
+        for _ in 0..2 {
+            change(&routes, route("ac")).await;
+            let (held, ()) = tokio::join!(join_all((0..20).map(|_| submit(1))), other());
+            assert!(held.iter().all(|receipt| receipt.broker() == "b"));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_that_wait_for_an_absent_broker_leave_half_of_the_memory_to_others() {
+    let (producer, routes) = started(|it| {
+        let mut config = TransportConfig::default();
+        config.client_limit.bytes = 64 << 20;
+        it.transport(config)
+    })
+    .await;
+    change(&routes, route("ac")).await;
+    for _ in 0..2 {
+        let other = async {
+            sleep(MS).await;
+            producer.send(large(0)).await.unwrap();
+        };
+        let (held, ()) = tokio::join!(join_all((0..512).map(|_| producer.send(large(1)))), other);
+        let errors = Vec::from_iter(held.into_iter().map(Result::unwrap_err));
+        errors.iter().for_each(assert_absent);
+        assert_eq!(errors.iter().filter(|error| error.elapsed().is_zero()).count(), 256);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_producer_tells_a_removal_from_a_restart() {
+    let read_only = route_with("abc", |it| it["queueDatas"][1]["perm"] = 4.into());
+    for (steps, expected) in [(&[read_only, route("ac")][..], "acacac"), (&[route("ac")], "a-ca-c")] {
+        let (producer, routes) = started(|it| it).await;
+        sleep(1_800 * SECOND).await;
+        for step in steps {
+            change(&routes, *step).await;
+        }
+        sleep(100 * SECOND).await;
+        assert_eq!(brokers_of_keys(&producer).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_producer_that_has_used_no_key_holds_none_for_a_removed_broker() {
+    let network = network();
+    let (_, routes) = network.changing_name_server(route("abc"));
+    let producer = network.producer().build().unwrap();
+    producer.send(message()).await.unwrap();
+    sleep(1_800 * SECOND).await;
     change(&routes, route("ac")).await;
     assert_eq!(brokers_of_keys(&producer).await, "acacac");
 }

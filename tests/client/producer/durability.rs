@@ -9,9 +9,12 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use rocketmq_client::{AutoBatch, Duplicates, Message, SendError, SendOptions, SendStatus};
+use rocketmq_client::{
+    AutoBatch, Duplicates, Message, ProducerBuilder, SendError, SendOptions, SendStatus, WhenUnreachable,
+};
 use rocketmq_transport::{
     Certainty::{NotSent, Unknown},
+    TransportConfig,
     test_support::LogSink,
 };
 use tokio::time::{Instant, sleep};
@@ -185,6 +188,80 @@ async fn a_half_message_is_rolled_back_before_the_retry_and_also_without_one() {
             assert_eq!(transaction.receipt().status(), SendStatus::Stored);
             transaction.commit().await.unwrap();
             assert_eq!(text(&second.seen(END_TRANSACTION)[0], "commitOrRollback"), "8");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_that_wait_for_a_replica_leave_half_of_the_memory_to_others() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    broker(&network, MS, 11);
+    network.always("b:1", STORED);
+    let mut config = TransportConfig::default();
+    config.client_limit.bytes = 64 << 20;
+    let producer = network.producer().transport(config).build().unwrap();
+    producer.send(keyed()).await.unwrap_err();
+    let large = Message::new("orders", vec![0; 128 << 10]);
+    let other = async {
+        sleep(MS).await;
+        producer.send(large.clone()).await.unwrap();
+    };
+    let waiting = (0..512).map(|_| producer.send(large.clone().with_sharding_key("0").unwrap()));
+    let errors = tokio::join!(join_all(waiting), other).0.into_iter().map(Result::unwrap_err);
+    let at_once = errors.filter(|error| error.elapsed().is_zero());
+    assert_eq!(Vec::from_iter(at_once.map(|it| (it.code_id(), it.certainty()))), [("RMQ-C29", NotSent); 256]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_that_do_not_wait_for_outages_wait_for_the_probe_in_flight() {
+    let settings: [fn(ProducerBuilder) -> _; 2] =
+        [|it| it.when_unreachable(WhenUnreachable::Fail), |it| it.attempts(1)];
+    for settings in settings {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        let (broker, status) = broker(&network, 10 * MS, 11);
+        let producer = settings(network.producer()).build().unwrap();
+        producer.send(keyed()).await.unwrap_err();
+        assert_eq!(producer.send(keyed()).await.unwrap_err().elapsed(), Duration::ZERO);
+        let burst = async || {
+            sleep(60 * SECOND).await;
+            join_all((0..20).map(|_| producer.send(keyed()))).await
+        };
+        for sent in burst().await {
+            assert!(sent.unwrap_err().elapsed() <= 10 * MS);
+        }
+        assert_eq!(broker.count(SEND), 2);
+        status.store(0, Relaxed);
+        for sent in burst().await {
+            sent.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_could_not_be_retried_probes_only_without_another_broker() {
+    let settings: [fn(ProducerBuilder) -> _; 2] =
+        [|it| it.duplicates(Duplicates::Forbid), |it| it.attempts(1)];
+    for settings in settings {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        let (_, status) = broker(&network, MS, 11);
+        let healthy = network.always("b:1", STORED);
+        let producer = settings(network.producer()).build().unwrap();
+        producer.send(keyed()).await.unwrap_err();
+        for _ in 0..100 {
+            sleep(SECOND).await;
+            assert_eq!(producer.send(message()).await.unwrap().broker(), "b");
+        }
+        status.store(0, Relaxed);
+        network.remove("b:1");
+        healthy.cut();
+        // This send may have to find out that the other broker is gone.
+        sleep(SECOND).await;
+        drop(producer.send(message()).await);
+        for _ in 0..4 {
+            assert_eq!(producer.send(message()).await.unwrap().broker(), "a");
         }
     }
 }

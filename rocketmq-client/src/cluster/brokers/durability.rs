@@ -62,6 +62,11 @@ impl Durability {
         self.fault.lock().as_ref().filter(|fault| !fault.is_probe_due(now)).map(|fault| fault.status)
     }
 
+    /// Whether the latest attempt was not durable, and no probe is in flight or due at `now`.
+    pub(crate) fn is_between_probes(&self, now: Instant) -> bool {
+        self.fault.lock().as_ref().is_some_and(|fault| fault.next_probe.is_some_and(|at| now < at))
+    }
+
     /// Records the `status` of an attempt that started at `began`.
     #[cold]
     pub(crate) fn record(&self, status: SendStatus, began: Instant, now: Instant) {

@@ -159,11 +159,13 @@ impl Routes {
         let mut next = now + MIN_REFRESH;
         let mut due = Vec::new();
         self.topics().retain(|topic, cached| {
-            if cached.is_in_use(now) {
+            if cached.is_followed(now) {
                 match cached.refresh(now) {
                     Ok(task) => due.push((topic.clone(), task)),
                     Err(at) => next = next.min(at),
                 }
+            } else {
+                cached.forget_key_layout();
             }
             !cached.can_be_evicted(now)
         });

@@ -138,7 +138,19 @@ impl CachedTopic {
         }
     }
 
-    /// Whether the topic is looked up regularly.
+    /// Whether the topic is looked up regularly. With sharding keys, that lasts until it is evicted: only a
+    /// producer that follows the route can tell a broker's removal from its restart.
+    pub(super) fn is_followed(&self, now: Instant) -> bool {
+        self.is_in_use(now)
+            || now < self.used + MAX_UNUSED && self.publish.as_ref().is_some_and(|route| route.has_keys())
+    }
+
+    /// Lets keys select by the next route, whichever brokers it lacks.
+    pub(super) fn forget_key_layout(&mut self) {
+        self.key_hold = KeyHold::default();
+    }
+
+    /// Whether the topic was used recently.
     pub(super) fn is_in_use(&self, now: Instant) -> bool {
         now < self.used + IN_USE
     }
@@ -162,7 +174,7 @@ pub(crate) const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITT
 /// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only
 /// topics without periodic lookups exceed it.
 const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
-/// How long after its last use a topic is looked up regularly.
+/// How long after its last use a topic without sharding keys is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.
 const MAX_UNUSED: Duration = Duration::from_secs(3_600);

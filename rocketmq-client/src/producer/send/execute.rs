@@ -118,7 +118,7 @@ impl<'s> Execution<'s> {
         if let Some(missing) = self.routing.missing_queue() {
             let Self { spec, payload, routing, history, permit, .. } = self;
             if routing.is_held(&missing) {
-                boxed(Parking { spec, permit, payload, routing, history }.until_listed()).await?;
+                boxed(Parking { spec, permit, payload, routing, history }.until_listed(missing)).await?;
             } else {
                 boxed(routing.find_queue(missing, history)).await?;
             }

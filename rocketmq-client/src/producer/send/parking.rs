@@ -1,12 +1,14 @@
 //! How a send waits for the only broker that can take it, if that broker is absent from the route or does
 //! not store messages durably.
 //!
-//! Either can last for minutes. With `max_in_flight`, the waiting send therefore gives up its permit, and
-//! holds as little as a send that has none yet. Otherwise it would starve the sends to healthy brokers.
+//! Either can last for minutes, and must not starve the sends to healthy brokers. With `max_in_flight`, the
+//! waiting send therefore gives up its permit, and holds as little as a send that has none yet. Without it,
+//! waiting sends may retain half of the client's bytes, and further ones fail at once.
 
 use std::sync::Arc;
 
 use rocketmq_transport::Stage;
+use tokio::sync::SemaphorePermit;
 
 use super::{
     history::History,
@@ -17,6 +19,7 @@ use super::{
     wait_queues::wait_for_permit,
 };
 use crate::{
+    message::queue::MessageQueue,
     producer::{
         outcome::error_kind::SendErrorKind, policy::select::TriedBrokers, state::permits::SendPermit,
     },
@@ -32,10 +35,12 @@ pub(super) struct Parking<'a, 's> {
     pub(super) history: &'a mut History,
 }
 
-impl Parking<'_, '_> {
-    /// Waits until the route has the queue of the send's key.
-    pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
-        self.park();
+impl<'s> Parking<'_, 's> {
+    /// Waits until the route has the `missing` queue of the send's key, or the key has moved.
+    pub(super) async fn until_listed(mut self, missing: MessageQueue) -> Result<(), SendErrorKind> {
+        let Some(_room) = self.park() else {
+            return Err(SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() });
+        };
         self.routing.wait_for_held_queue(self.history).await?;
         self.unpark().await
     }
@@ -43,13 +48,16 @@ impl Parking<'_, '_> {
     /// Waits until a broker that the send may use has recovered, or is due for a probe.
     pub(super) async fn until_durable(mut self, tried: &TriedBrokers) -> Result<(), SendErrorKind> {
         let spec = self.spec;
-        let may_wait = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
-        self.park();
+        let waits_for_outage = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
+        let room = self.park();
         self.history.enter_pause();
         while let Some(pick) = self.routing.pick(tried, None, self.history.now())
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
             && let Some(status) = latency.durability.obstacle(self.history.now())
         {
+            // Until a probe in flight has ended, nobody knows whether there still is an outage.
+            let may_wait = room.is_some()
+                && (waits_for_outage || !latency.durability.is_between_probes(self.history.now()));
             if may_wait {
                 let changed = latency.durability.changed(self.history.now());
                 self.history.wait(spec, until(spec.deadline.at(), changed)).await?;
@@ -67,10 +75,13 @@ impl Parking<'_, '_> {
         self.unpark().await
     }
 
-    fn park(&mut self) {
+    /// Prepares the wait, and returns the room for the bytes that stay retained. `None` if there is no room.
+    fn park(&mut self) -> Option<SemaphorePermit<'s>> {
         if self.permit.take().is_some() {
             self.payload.release();
         }
+        let bytes = if self.payload.is_retained() { self.spec.message.body().len() } else { 0 };
+        self.spec.producer.client.parked_bytes.try_acquire_many(u32::try_from(bytes).ok()?).ok()
     }
 
     async fn unpark(self) -> Result<(), SendErrorKind> {

@@ -104,6 +104,11 @@ impl Payload {
         Ok(Self { properties, plain_properties, born_timestamp, compressed: None, retained })
     }
 
+    /// Whether the body counts towards the client's limit.
+    pub(super) const fn is_retained(&self) -> bool {
+        self.retained.is_some()
+    }
+
     /// Stops accounting for the body, until [`retain`](Self::retain).
     pub(super) fn release(&mut self) {
         self.retained = None;

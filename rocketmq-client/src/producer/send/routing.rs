@@ -167,7 +167,7 @@ impl<'s> Routing<'s> {
             return Some(pick);
         }
         let health = health.with_lagging(latencies, now);
-        let best = tried.pick_among(route, *turn, &health, |index| {
+        let is_candidate = |index: usize| {
             if spec.needs_durability() && latencies[index].durability.obstacle(now).is_some() {
                 return false;
             }
@@ -179,7 +179,16 @@ impl<'s> Routing<'s> {
                 && is_much_faster(latency, now - rival.began)
                 && latency < spec.deadline.remaining(now)
                 && (health.of(index) != Health::Unreachable || rival.health == Health::Unreachable)
-        });
+        };
+        if spec.needs_durability() && !spec.may_repeat() {
+            // A failed probe would fail this send, so any other reachable broker is better.
+            let is_durable = |index: usize| !latencies[index].durability.is_lacking() && is_candidate(index);
+            let durable = tried.pick_among(route, *turn, &health, is_durable);
+            if durable.as_ref().is_some_and(|pick| pick.health != Health::Unreachable) {
+                return durable;
+            }
+        }
+        let best = tried.pick_among(route, *turn, &health, is_candidate);
         // If no broker stores messages durably, the send has to wait for one.
         if rival.is_none() { best.or(Some(pick)) } else { best }
     }

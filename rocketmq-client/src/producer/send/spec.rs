@@ -117,6 +117,11 @@ impl<'p> SendSpec<'p> {
         ) && !self.producer.settings.accepts_not_durable
     }
 
+    /// Whether the settings allow another attempt after one that has stored a copy.
+    pub(super) fn may_repeat(&self) -> bool {
+        self.duplicates == Duplicates::Allow && self.attempts != Some(1)
+    }
+
     /// The duplicates policy for hedged requests, which can be stricter than the policy for retries.
     #[inline]
     pub(super) fn hedging(&self) -> Duplicates {

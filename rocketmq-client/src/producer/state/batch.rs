@@ -107,6 +107,8 @@ pub(crate) struct BatchEntry {
     pub(crate) size: usize,
     /// The bytes that a submitted message occupies in the producer's send window.
     pub(crate) charge: u32,
+    /// Whether the message was submitted for a stalled broker, and holds a permit for that.
+    pub(crate) is_stalled: bool,
     /// Messages are numbered in the order in which they join.
     number: usize,
 }
@@ -149,6 +151,7 @@ impl BatchEntry {
             id: None,
             size,
             charge: 0,
+            is_stalled: false,
             number: 0,
         }
     }

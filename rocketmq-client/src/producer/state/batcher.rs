@@ -10,6 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    iter,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -122,6 +123,9 @@ pub(crate) struct Batcher {
     pub(crate) size_limit: SizeLimit,
     /// Enforces `max_submitted`, the memory limit for unfinished submitted messages.
     pub(crate) permits: SendPermits,
+    /// Half of `max_submitted`. A message with a key needs one of these permits too if its broker is stalled,
+    /// which leaves the other half to the healthy brokers.
+    pub(crate) stalled_permits: SendPermits,
     /// Limits the submitted batches without keys that are in flight, so that the transport's admission limits
     /// do not refuse them.
     pub(crate) requests: Semaphore,
@@ -222,6 +226,10 @@ impl Batcher {
             limits,
             size_limit: SizeLimit::default(),
             permits: SendPermits::new(room),
+            stalled_permits: SendPermits::new(Limit {
+                requests: room.requests.div_ceil(2),
+                bytes: room.bytes.div_ceil(2),
+            }),
             requests: Semaphore::new(MAX_SUBMITTED_REQUESTS),
             finished: Notify::new(),
             state: Mutex::new(state),
@@ -456,6 +464,9 @@ impl Batcher {
         drop(state);
         topic_freed.notify_one();
         self.permits.release(entries.iter().map(|entry| entry.size));
+        for entry in entries.iter().filter(|entry| entry.is_stalled) {
+            self.stalled_permits.release(iter::once(entry.size));
+        }
         self.finished.notify_waiters();
     }
 

@@ -1,5 +1,5 @@
-//! A limit on both the number and the total size of messages. A producer has one for `max_submitted`, and one
-//! for `max_in_flight` if that is set.
+//! A limit on both the number and the total size of messages. It enforces `max_submitted` and
+//! `max_in_flight`.
 
 use rocketmq_transport::Limit;
 use tokio::sync::{Semaphore, SemaphorePermit};
