@@ -61,6 +61,8 @@ pub(crate) enum Kind {
     GroupConsumer,
     /// The same with one pull per queue in flight.
     GroupOnePull,
+    /// `GroupConsumer::run_batches`, with up to 32 messages in a call.
+    GroupBatches,
     /// The handlers of those consumers, each called again as soon as it ends, without a consumer.
     HandlersAlone,
     /// Small sends at a steady rate, while a `GroupConsumer` of the same client reads a backlog.
@@ -123,9 +125,11 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
             closed_loop(options, probe, vec![producer::Committing::new(options)?; in_flight]).await
         }
         Kind::RawProducer => closed_loop(options, probe, RawProducer::connect(options).await?).await,
-        Kind::PopConsumer | Kind::PullConsumer | Kind::GroupConsumer | Kind::GroupOnePull => {
-            consumer::run(kind, options).await
-        }
+        Kind::PopConsumer
+        | Kind::PullConsumer
+        | Kind::GroupConsumer
+        | Kind::GroupOnePull
+        | Kind::GroupBatches => consumer::run(kind, options).await,
         Kind::HandlersAlone => {
             closed_loop(options, probe, vec![consumer::Work::of(options); in_flight]).await
         }

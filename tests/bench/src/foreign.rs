@@ -81,6 +81,11 @@ pub(crate) fn grid_row() -> Result<ClientProgram> {
     java("BenchGridRow", &jvm::OPTIONS)
 }
 
+/// Apache's mqadmin.
+pub(crate) fn admin() -> Result<ClientProgram> {
+    java("BenchAdmin", &[])
+}
+
 /// Java's producer in the failure scenarios.
 pub(crate) fn sender() -> Result<ClientProgram> {
     // At these low rates the optimizing compiler would work for minutes, and take the processors from the

@@ -8,6 +8,7 @@ mod row;
 mod selection;
 mod servers;
 mod variant;
+mod wide;
 
 use std::{
     net::SocketAddr,
@@ -20,7 +21,7 @@ pub(crate) use self::selection::Selection;
 use self::{
     figures::{Figures, Steady},
     row::{Kind, PLAIN, Row, RowProcess},
-    servers::{GridServers, RATE, Shape, Topic},
+    servers::{GridServers, RATE, ROUND_TRIP, Shape, Topic},
     variant::Variant,
 };
 use crate::{Measurement, Result, jvm, thresholds::Check};
@@ -48,6 +49,9 @@ pub(crate) fn measure(
     };
     grid.warm_up(Kind::Java, warm_up_limit)?;
     grid.measure_rates(selection, |kind| kind != Kind::Pop)?;
+    if selection.has_wide {
+        grid.measure_wide(selection)?;
+    }
     for &variant in &selection.variants {
         grid.measure_variant(variant)?;
     }
@@ -99,6 +103,23 @@ impl Grid {
                 }
             }
         }
+        Ok(())
+    }
+
+    fn measure_wide(&mut self, selection: &Selection) -> Result<()> {
+        let namesrv = self.servers.namesrv();
+        for round_trip in wide::ROUND_TRIPS {
+            self.progress(&format!("{} at {round_trip:?}", wide::TOPIC));
+            self.servers.set_round_trip(round_trip);
+            for _ in 0..self.rounds {
+                for consumer in wide::Consumer::ALL.into_iter().filter(|it| selection.has_row(it.row)) {
+                    let measured =
+                        self.process(consumer.row)?.drain(consumer.handler, namesrv, wide::TOPIC)?;
+                    self.figures.wide.0.entry((round_trip, consumer)).or_default().push(measured);
+                }
+            }
+        }
+        self.servers.set_round_trip(ROUND_TRIP);
         Ok(())
     }
 

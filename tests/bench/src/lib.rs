@@ -30,6 +30,7 @@ mod servers;
 mod suite;
 mod syscalls;
 mod thresholds;
+mod tools;
 mod trouble;
 mod wire;
 

@@ -1,5 +1,7 @@
 //! The loads under which clients are compared.
 
+use std::{num::NonZeroUsize, time::Duration};
+
 use crate::Load;
 
 /// The main load of the transport.
@@ -25,3 +27,6 @@ pub(crate) const CONSUMER_LOAD: Load = Load::new(20, 1_024, 2);
 /// The load of consumers with handlers that wait.
 pub(crate) const WAITING_LOAD: Load = Load::new(256, 1_024, 2);
 pub(crate) const MANY_PENDING: usize = 100_000;
+/// The most messages in a call of a batch handler, and how long a consumer waits for them.
+pub(crate) const BATCH: NonZeroUsize = NonZeroUsize::new(32).expect("not zero");
+pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(10);

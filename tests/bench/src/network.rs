@@ -73,7 +73,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         Vec::from_iter(programs(ours, []).into_iter().chain(java))
     };
     let all = programs(&[GROUP, PULL, ONE_PULL, RMQ_GROUP, RMQ_PULL], [java.clone(), foreign.go("consumer")]);
-    let tuned = beside_role(&[GROUP], JAVA_TUNED, "tuned-consumer");
+    let tuned = |ours: &[&str]| beside_role(ours, JAVA_TUNED, "tuned-consumer");
     let published = foreign.published("published-producer", "producer");
     let single = programs(&["producer"], [foreign.java("java", "producer"), published]);
     let batches = beside_role(&[SUBMITTING, "batching-producer"], JAVA_BATCHES, "batching-producer");
@@ -82,8 +82,8 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         (Scenario::Near, CONSUMER_LOAD, beside_java(&[GROUP, PULL, ONE_PULL]), THOROUGH),
         (Scenario::Old, CONSUMER_LOAD, beside_java(&[GROUP, PULL]), THOROUGH),
         (Scenario::Filtered, CONSUMER_LOAD, beside_java(&[GROUP]), INFORMATIVE),
-        (Scenario::TunedJava, CONSUMER_LOAD, tuned.clone(), INFORMATIVE),
-        (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
+        (Scenario::TunedJava, CONSUMER_LOAD, tuned(&[GROUP]), INFORMATIVE),
+        (Scenario::TunedBroker, CONSUMER_LOAD, tuned(&[GROUP, BATCHES]), INFORMATIVE),
         (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), THOROUGH),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
         (Scenario::Submits, SUBMIT_LOAD, batches, CLOSE),
@@ -142,6 +142,7 @@ fn headlines(all: &[Rounds]) -> String {
 pub(crate) const GROUP: &str = "group-consumer";
 pub(crate) const PULL: &str = "pull-consumer";
 pub(crate) const POP: &str = "pop-consumer";
+const BATCHES: &str = "group-batches";
 const RMQ_GROUP: &str = "rmq-group";
 const RMQ_PULL: &str = "rmq-pull";
 const RMQ_POP: &str = "rmq-pop";
@@ -168,7 +169,8 @@ Java's own POP is slower than ours on loopback, and has no working ordered mode.
 const FILTERED: &str = "One message in four has the tag. Only those are counted.";
 const TUNED_JAVA: &str = "`java-tuned` asks for 1,024 messages per pull, passes 32 to each call of its listener, and buffers 8,192 per queue. \
 The broker has default settings, and still responds with 32.";
-const TUNED_BROKER: &str = "The same clients at a broker that allows 1,024 messages and 4 MiB per response.";
+const TUNED_BROKER: &str = "The same clients at a broker that allows 1,024 messages and 4 MiB per response. \
+`group-batches` uses `run_batches`, so its handler gets up to 32 messages in a call, as Java's listener does.";
 const SUMMARY: &str = "At a round trip of 10 ms. The consumers beside `java` have handlers that yield once, and those beside `handlers-alone` have handlers that wait 10 ms. \
 The p99 is that of small sends beside a backlog.";
 const WAITING: &str = "Each handler waits 10 ms, and 256 run at a time. `handlers-alone` calls the same handlers without a consumer, so its rate is the most that they allow.";

@@ -23,7 +23,7 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
         Section::Producers => producers(foreign),
         Section::Consumers => consumers(foreign),
         Section::Network => network::plan(foreign),
-        Section::Groups | Section::Grid | Section::Idle | Section::Trouble => Vec::new(),
+        Section::Groups | Section::Grid | Section::Idle | Section::Trouble | Section::Tools => Vec::new(),
     }
 }
 

@@ -117,6 +117,11 @@ pub(crate) fn option_words(options: &ClientOptions) -> Result<Vec<String>> {
     Ok(words.collect())
 }
 
+/// The command line, which must be in the folder of this program.
+pub(crate) fn rmq_path() -> PathBuf {
+    own_path().with_file_name("rmq")
+}
+
 fn own_path() -> PathBuf {
     env::current_exe().expect("the path of a running program")
 }

@@ -30,7 +30,7 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Groups | Section::Producers | Section::Consumers | Section::Network | Section::Grid => {
             "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
         }
-        Section::Idle | Section::Trouble => {
+        Section::Idle | Section::Trouble | Section::Tools => {
             "Apache's broker ran with only the first tier of the JIT compiler.\n"
         }
     };

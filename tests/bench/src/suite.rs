@@ -19,7 +19,7 @@ use crate::{
     server::Backend,
     servers::Servers,
     thresholds::{self, Check, Threshold},
-    trouble,
+    tools, trouble,
 };
 
 /// The sections of the benchmark, each with a page of figures. They run in this order, in which they can
@@ -35,6 +35,7 @@ pub(crate) enum Section {
     Grid,
     Idle,
     Trouble,
+    Tools,
 }
 
 impl Section {
@@ -50,8 +51,7 @@ impl Section {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and trouble
-    /// need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those other than transport and tls need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the thresholds, unless other sections, parts or clients are named. Leaves out Go and the
     /// published crates.
@@ -60,12 +60,12 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only these comparisons, failure scenarios, or columns and variants of the grid, such as
-    /// backlog,old or hot4,orderedbatches. Groups and idle have none.
+    /// Runs only these comparisons, failure scenarios, jobs of the tools, or columns and variants of the
+    /// grid, such as backlog,old or hot4,orderedbatches. Groups and idle have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
     /// Runs only these clients or rows of the grid, such as group-consumer,java or pull,pop-ordered. Not for
-    /// groups, idle and trouble.
+    /// groups, idle, trouble and tools.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -131,6 +131,9 @@ impl RunOptions {
         let mut known = Vec::new();
         if self.sections().any(|section| section == Section::Trouble) {
             known.extend(trouble::load_names().map(str::to_owned));
+        }
+        if self.sections().any(|section| section == Section::Tools) {
+            known.extend(tools::job_names().map(str::to_owned));
         }
         if self.sections().any(|section| section == Section::Grid) {
             known.extend(self.grid_selection().names());
@@ -297,6 +300,11 @@ impl Suite {
                 let picture = self.folder().join(TROUBLE_PICTURE);
                 trouble::measure(|load| is_chosen(&self.options.parts, load), &picture)?
             }
+            Section::Tools => {
+                self.servers.stop();
+                let is_chosen = |job: &str| is_chosen(&self.options.parts, job);
+                (tools::measure(is_chosen, self.options.max_rounds(1), &mut self.failures)?, checks)
+            }
             Section::Groups => {
                 let broker = self.servers.get(Backend::Apache)?.broker()?;
                 groups::measure(broker, self.options.max_rounds(1), self.options.warm_up_limit())?
@@ -398,6 +406,9 @@ mod tests {
             ("grid --parts hot4,orderedbatches --clients pop,group-ordered", true),
             ("grid --parts orderedbatches --clients pop", false),
             ("network --parts hot4", false),
+            ("network grid --parts tunedbroker,wide", true),
+            ("grid --parts wide --clients pop", false),
+            ("tools --parts reset", true),
         ] {
             let options = options(arguments);
             let plan = options.plan(Section::Network, &Foreign::with_unbuilt_java());

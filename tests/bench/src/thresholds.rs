@@ -58,7 +58,8 @@ pub(crate) fn of(section: Section) -> Vec<Threshold> {
         | Section::Consumers
         | Section::Grid
         | Section::Idle
-        | Section::Trouble => Vec::new(),
+        | Section::Trouble
+        | Section::Tools => Vec::new(),
     }
 }
 

@@ -24,6 +24,7 @@ use tokio::{
 use super::Kind;
 use crate::{
     ClientOptions, Measurement, Result,
+    loads::{BATCH, BATCH_WAIT},
     messages::{self, TIMED_TOPIC},
     wire::TOPIC,
 };
@@ -98,7 +99,15 @@ fn start(
             let member = client.group_consumer(new_group()).subscribe(topic, filter);
             let member = if kind == Kind::GroupOnePull { member.max_pulls_per_queue(1) } else { member };
             let member = member.start(QueuePosition::Earliest).build()?;
-            tokio::spawn(async move { member.run(handlers, process).await })
+            if kind == Kind::GroupBatches {
+                let process = move |batch: Vec<ReceivedMessage>| async move {
+                    work.perform().await;
+                    batch.iter().try_for_each(|message| receipts.add(message.body()))
+                };
+                tokio::spawn(async move { member.run_batches(handlers, BATCH, BATCH_WAIT, process).await })
+            } else {
+                tokio::spawn(async move { member.run(handlers, process).await })
+            }
         }
     })
 }

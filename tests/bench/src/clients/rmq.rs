@@ -1,7 +1,6 @@
 //! The command line, in a process of its own.
 
 use std::{
-    env,
     io::Read,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU64, Ordering},
@@ -13,7 +12,7 @@ use rocketmq_bench_client::{announce_first_response, measure, process_cpu_ns, th
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::consumer::new_group;
-use crate::{ClientOptions, Load, Measurement, Result, messages, wire::TOPIC};
+use crate::{ClientOptions, Load, Measurement, Result, messages, program::rmq_path, wire::TOPIC};
 
 /// Runs `rmq produce`. It is interrupted after the measured part, and then prints how much it sent.
 ///
@@ -68,7 +67,7 @@ fn measure_consumer(options: &ClientOptions, process: u32, count: impl Fn() -> u
 }
 
 fn start(options: &ClientOptions, arguments: &str) -> Result<Child> {
-    let program = env::current_exe()?.with_file_name("rmq");
+    let program = rmq_path();
     let child = Command::new(&program)
         .args(arguments.split(' '))
         .args(["--topic", TOPIC, "--namesrv", &options.server.to_string()])

@@ -24,7 +24,11 @@ use tokio::{
 };
 
 use super::row;
-use crate::{Measurement, Result, loads::CONSUMER_LOAD, messages};
+use crate::{
+    Measurement, Result,
+    loads::{BATCH, BATCH_WAIT, CONSUMER_LOAD},
+    messages,
+};
 
 /// Executes commands until standard input ends.
 pub(crate) fn serve() -> Result<()> {
@@ -73,6 +77,13 @@ impl Cell<'_> {
             ($builder:expr) => {{
                 let builder = $builder;
                 let builder = if self.is_ordered { builder.ordered() } else { builder };
+                let builder = match self.handler {
+                    row::MORE_BYTES => builder.max_buffered_bytes(LARGE_BYTES),
+                    row::MORE_MESSAGES => {
+                        builder.max_buffered_bytes(LARGE_BYTES).max_buffered(LARGE_MESSAGES)
+                    }
+                    _ => builder,
+                };
                 self.spawn(&builder.build()?, Arc::clone(meter))
             }};
         }
@@ -188,10 +199,10 @@ impl Meter {
     }
 }
 
-const BATCH: NonZeroUsize = NonZeroUsize::new(32).expect("not zero");
 const SLOW_BATCH: NonZeroUsize = NonZeroUsize::new(100).expect("not zero");
 const SLOW_BATCH_TIME: Duration = Duration::from_millis(20);
-const BATCH_WAIT: Duration = Duration::from_millis(10);
+const LARGE_BYTES: usize = 64 << 20;
+const LARGE_MESSAGES: usize = 32_768;
 /// One message in this many fails.
 const FAILING: i64 = 50;
 /// A POP consumer waits this long for the requests that brokers hold. Its group is not used again.

@@ -7,6 +7,7 @@ use super::{
     row::{Kind, Row},
     servers::{Shape, Topic},
     variant::Variant,
+    wide::WideFigures,
 };
 use crate::{
     Measurement,
@@ -29,6 +30,7 @@ pub(super) struct Figures {
     pub(super) variants: BTreeMap<Variant, Vec<[Measurement; 2]>>,
     /// Each round has the result of our ordered `run_batches`, followed by that of our ordered `run`.
     pub(super) batches_and_singles: Vec<[Measurement; 2]>,
+    pub(super) wide: WideFigures,
 }
 
 pub(super) struct Steady {
@@ -131,9 +133,10 @@ impl Figures {
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
         let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
         let batches = thresholds::table(&[self.batches_to_singles()]);
+        let wide = self.wide.text();
         let limits = format!("The rate must be {RATE_LIMIT}, and the CPU time {CPU_LIMIT}.");
         format!(
-            "{INTRODUCTION}\n\n{tables}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{method}"
+            "{INTRODUCTION}\n\n{tables}{wide}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{method}"
         )
     }
 
@@ -215,8 +218,7 @@ impl Table {
 }
 
 impl Cell {
-    /// A backlog in many queues gets no verdict: the shared cores limit it, and Java's rate there moves by a
-    /// factor of two between runs.
+    /// A backlog in many queues gets no verdict: Java's rate there moves by a factor of two between runs.
     fn new(value: Option<Quartiles>, topic: Topic, threshold: Option<Limit>) -> Self {
         let is_wide_backlog = topic.shape == Shape::Backlog && topic.is_read_whole();
         Self { value, threshold: threshold.filter(|_| !is_wide_backlog) }
@@ -258,7 +260,7 @@ const CPU_LIMIT: Limit = AtMost(1.0);
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
 Each column names a workload and its number of queues. Java's rows show absolute figures, and ours show ratios to them. Bold figures miss their threshold.
-A backlog in 64 or 256 queues has no threshold, because [the shared cores limit it](../performance.md#where-java-is-faster).
+A backlog in 64 or 256 queues has no threshold, because Java's rate there varies too much between runs.
 Java's rows pull and send no acks, so they do less work than our POP rows. Java's own POP is slower than ours on loopback, and has no working ordered mode. See [POP and pull](../performance.md#pop-and-pull).";
 const COMPILER: &str = "## Java's compiler
 

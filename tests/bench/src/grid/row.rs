@@ -147,6 +147,10 @@ pub(super) const ORDERED_BATCHES: &str = "ordered-batches";
 pub(super) const SLOW_BATCHES: &str = "slow-batches";
 /// As [`PLAIN`], but some messages fail.
 pub(super) const FAILING: &str = "failing";
+/// As [`PLAIN`], but our consumer has a larger `max_buffered_bytes`.
+pub(super) const MORE_BYTES: &str = "more-bytes";
+/// As [`MORE_BYTES`], and with a large `max_buffered`.
+pub(super) const MORE_MESSAGES: &str = "more-messages";
 /// The messages of a full response.
 const RESPONSE: u32 = 32;
 const LIMIT: Duration = Duration::from_secs(60);

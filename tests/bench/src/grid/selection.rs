@@ -1,10 +1,12 @@
-//! The cells that `--parts` and `--clients` choose. A part is a column or a variant, and a client is a row.
+//! The cells that `--parts` and `--clients` choose. A part is a column, a variant or [`wide`], and a client
+//! is a row.
 
 use super::{
     QUEUES,
     row::{Kind, Row},
     servers::{Shape, Topic},
     variant::Variant,
+    wide,
 };
 
 pub(crate) struct Selection {
@@ -12,6 +14,7 @@ pub(crate) struct Selection {
     rows: Vec<Row>,
     columns: Vec<Topic>,
     pub(super) variants: Vec<Variant>,
+    pub(super) has_wide: bool,
 }
 
 impl Selection {
@@ -23,17 +26,19 @@ impl Selection {
         columns.retain(|topic| !rows.is_empty() && has_part(&column_name(*topic)));
         let mut variants = Vec::from(Variant::ALL);
         variants.retain(|variant| rows.contains(&variant.row()) && has_part(&variant_name(*variant)));
+        let is_wide = |row: &Row| has_part(wide::NAME) && wide::Consumer::ALL.iter().any(|it| it.row == *row);
         if columns.is_empty() {
-            rows.retain(|row| variants.iter().any(|variant| variant.row() == *row));
+            rows.retain(|row| is_wide(row) || variants.iter().any(|variant| variant.row() == *row));
         }
-        Self { rows, columns, variants }
+        Self { has_wide: rows.iter().any(is_wide), rows, columns, variants }
     }
 
     /// The names of the parts and clients that have a chosen cell.
     pub(crate) fn names(&self) -> impl Iterator<Item = String> {
         let rows = self.rows.iter().copied().map(row_name);
         let columns = self.columns.iter().copied().map(column_name);
-        rows.chain(columns).chain(self.variants.iter().copied().map(variant_name))
+        let wide = self.has_wide.then(|| wide::NAME.to_owned());
+        rows.chain(columns).chain(wide).chain(self.variants.iter().copied().map(variant_name))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -52,7 +57,10 @@ impl Selection {
     /// Whether the run needs the stored messages of `topic`.
     pub(super) fn reads(&self, topic: Topic) -> bool {
         let has_variant = self.variants.iter().any(|variant| variant.topic().name() == topic.name());
-        topic == Topic::WARM_UP || self.has_column(topic) || has_variant
+        topic == Topic::WARM_UP
+            || self.has_column(topic)
+            || has_variant
+            || (self.has_wide && topic == wide::TOPIC)
     }
 }
 

@@ -127,7 +127,7 @@ impl GridServers {
             servers.runtime.block_on(servers.fill(topic))?;
         }
         servers.cluster.wait_for_index()?;
-        servers.relays.iter().for_each(|relay| relay.set_round_trip(ROUND_TRIP));
+        servers.set_round_trip(ROUND_TRIP);
         Ok(servers)
     }
 
@@ -137,6 +137,10 @@ impl GridServers {
 
     pub(super) fn start_proxy(&self) -> Result<Proxy> {
         Ok(self.cluster.start_proxy()?)
+    }
+
+    pub(super) fn set_round_trip(&self, round_trip: Duration) {
+        self.relays.iter().for_each(|relay| relay.set_round_trip(round_trip));
     }
 
     pub(super) fn set_slow_broker(&self, is_slow: bool) {
@@ -231,7 +235,7 @@ fn text() -> String {
 }
 
 const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
-const ROUND_TRIP: Duration = Duration::from_millis(10);
+pub(super) const ROUND_TRIP: Duration = Duration::from_millis(10);
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(200);
 /// Messages that are sent at once. Each queue gets the same number of these.
 const BATCH: u32 = 200;
