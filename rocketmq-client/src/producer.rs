@@ -153,8 +153,8 @@ impl Producer {
         ProducerBuilder::new(group.into())
     }
 
-    /// Looks up the routes of the configured topics, within the producer's `timeout`, and starts the
-    /// heartbeats.
+    /// Looks up the routes of the configured topics, 64 at a time and within the producer's `timeout`, and
+    /// starts the heartbeats.
     ///
     /// The first send to a topic does the same. Call this method to detect errors early, or if the producer
     /// has a [transaction checker](ProducerBuilder::transaction_checker), which brokers cannot reach before
@@ -443,8 +443,12 @@ impl Producer {
     }
 
     async fn look_up_topics(&self, deadline: RequestDeadline) -> Result<(), StartError> {
-        for topic in &self.0.topics {
-            self.0.client.routes.publish(topic, deadline).await.map_err(|error| match error {
+        let routes = &self.0.client.routes;
+        // The lookups run in their own tasks, so those of later topics proceed during the wait for this one.
+        let (first, later) = self.0.topics.split_at(self.0.topics.len().min(MAX_START_LOOKUPS));
+        first.iter().for_each(|topic| routes.keep_in_use(topic));
+        for (index, topic) in self.0.topics.iter().enumerate() {
+            routes.publish(topic, deadline).await.map_err(|error| match error {
                 LookupError::Failed(error) => StartError::Route(error),
                 LookupError::DeadlineExpired(_) => {
                     // Log the name server failures, because the returned error has no field for them.
@@ -452,7 +456,13 @@ impl Producer {
                     StartError::DeadlineExpired { topic: topic.clone() }
                 }
             })?;
+            if let Some(next) = later.get(index) {
+                routes.keep_in_use(next);
+            }
         }
         Ok(())
     }
 }
+
+/// How many lookups [`Producer::start`] has in flight.
+const MAX_START_LOOKUPS: usize = 64;

@@ -11,4 +11,5 @@ mod optional_requests;
 mod outages;
 mod own_offsets;
 mod ownership;
+mod scale;
 mod shutdown_counts;

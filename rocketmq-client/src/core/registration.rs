@@ -138,7 +138,7 @@ impl Registration {
                 "a producer uses too many topics; the brokers of its oldest topics may be unable to reach it"
             );
         }
-        self.update();
+        self.members.topics_changed();
     }
 
     /// Waits until each of `brokers` can pass replies on to this client, or an attempt to register there has
@@ -197,11 +197,11 @@ impl Registration {
     /// Removes a producer, and waits until `deadline` for its group to be unregistered, unless another
     /// producer has the group. Returns the number of brokers that have confirmed it.
     pub(super) async fn leave(self: &Arc<Self>, member: &ClientMember, deadline: RequestDeadline) -> usize {
-        self.update();
-        let brokers = self.handles();
         if !self.members.leave(member) {
             return 0;
         }
+        // A broker without a task has had no heartbeat.
+        let brokers = self.handles();
         self.update();
         self.unregistered(brokers, deadline).await
     }
@@ -316,9 +316,9 @@ impl Registration {
     }
 }
 
-/// How long changes of producers and routes are collected, in a client with this number of both. An update
-/// walks all of them, so one for each change would take quadratic time. Callers that need a registration at
-/// once make their own update.
+/// How long changes of producers, their topics and routes are collected, in a client with this number of
+/// producers and routes. An update walks all of them, so one for each change would take quadratic time.
+/// Callers that need a registration at once make their own update.
 fn update_pause(entries: usize) -> Duration {
     Duration::from_millis(entries as u64 / 4).min(Duration::from_secs(1))
 }

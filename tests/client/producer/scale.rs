@@ -1,11 +1,15 @@
-//! The cost of many topics and many producer groups, counted in allocated bytes. Each walk over all of them
-//! allocates in proportion to their number.
+//! The cost of many topics and many producers, counted in round trips and in allocated bytes. Each walk over
+//! all of them allocates in proportion to their number.
 
 use allocation_counter::measure;
-use rocketmq_client::{Client, Message};
-use tokio::{runtime::Builder, time::sleep};
+use rocketmq_client::{Client, Message, MessageQueue, TransactionState};
+use tokio::{
+    runtime::Builder,
+    time::{Instant, sleep},
+};
 
 use crate::support::{
+    group_network::Cluster,
     network::{HEARTBEAT, MS, Network, ONE_BROKER, Reply},
     values::SECOND,
 };
@@ -59,4 +63,50 @@ fn ten_times_the_groups_cost_about_ten_times_as_much_and_all_are_registered() {
         bytes
     });
     assert!(many < 15 * few, "{many} bytes against {few}");
+}
+
+#[test]
+fn ten_times_the_transaction_topics_cost_about_ten_times_as_much() {
+    let [few, many] = [100, 1_000].map(|topics| {
+        allocated(async |client| {
+            let checker = |_| async { TransactionState::Unknown };
+            let producer = client.producer("shop").transaction_checker(checker).build().unwrap();
+            for topic in 0..topics {
+                producer.send(Message::new(format!("topic-{topic}"), "paid")).await.unwrap();
+            }
+        })
+        .0
+    });
+    assert!(many < 15 * few, "{many} bytes against {few}");
+}
+
+#[test]
+fn shutting_down_ten_times_the_producers_of_a_group_costs_about_ten_times_as_much() {
+    let [few, many] = [100, 1_000].map(|count| {
+        allocated(async |client| {
+            let producers = Vec::from_iter((0..count).map(|_| client.producer("shop").build().unwrap()));
+            producers[0].send(Message::new("orders", "paid")).await.unwrap();
+            sleep(SECOND).await;
+            for producer in producers {
+                producer.shutdown(SECOND).await;
+            }
+        })
+        .0
+    });
+    assert!(many < 15 * few, "{many} bytes against {few}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_overlaps_the_lookups_of_its_topics() {
+    let (cluster, round_trip) = (Cluster::default(), 50 * MS);
+    let topics = Vec::from_iter((0..100).map(|topic| format!("topic-{topic}")));
+    for topic in &topics {
+        cluster.fill(&MessageQueue::new(&**topic, "a", 0), 0);
+    }
+    let host = cluster.host();
+    host.path().latency = round_trip / 2;
+    let producer = host.client().build().unwrap().producer("shop").topics(topics).build().unwrap();
+    let began = Instant::now();
+    producer.start().await.unwrap();
+    assert!(began.elapsed() <= 5 * round_trip, "{:?}", began.elapsed());
 }

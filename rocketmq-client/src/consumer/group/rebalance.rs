@@ -13,7 +13,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
+    iter, mem,
     sync::Arc,
 };
 
@@ -67,7 +67,7 @@ pub(super) async fn run(member: Arc<Member>) {
     let mut rebalancer = Rebalancer::new(Arc::clone(&member), updates);
     rebalancer.adopt();
     while let Some(Some(update)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {
-        rebalancer.apply(update);
+        rebalancer.apply(update, &mut received);
     }
     member.close(None);
     // The member stays in the group until its queues are released, or the others could take them before the
@@ -79,7 +79,7 @@ pub(super) async fn run(member: Arc<Member>) {
                 let Some(ended) = ended else { break };
                 joined(ended);
             }
-            Some(update) = received.recv() => rebalancer.apply(update),
+            Some(update) = received.recv() => rebalancer.apply(update, &mut received),
         }
     }
     // The last commits have ended, so another member may now use the offset file of a broadcast.
@@ -192,11 +192,16 @@ impl Rebalancer {
         }
     }
 
-    fn apply(&mut self, update: ClusterUpdate) {
-        let has_changed = match update {
-            ClusterUpdate::Route(index, route) => self.set_route(index, route),
-            ClusterUpdate::Listed(peer, listing) => self.set_listing(&peer, listing),
-        };
+    /// Applies `first` and the updates that are `waiting` behind it. A rebalance visits all topics, so one
+    /// for each topic's route would take quadratic time.
+    fn apply(&mut self, first: ClusterUpdate, waiting: &mut mpsc::UnboundedReceiver<ClusterUpdate>) {
+        let mut has_changed = false;
+        for update in iter::once(first).chain(iter::from_fn(|| waiting.try_recv().ok())) {
+            has_changed |= match update {
+                ClusterUpdate::Route(index, route) => self.set_route(index, route),
+                ClusterUpdate::Listed(peer, listing) => self.set_listing(&peer, listing),
+            };
+        }
         if has_changed {
             self.rebalance();
         }
@@ -223,9 +228,9 @@ impl Rebalancer {
         };
         let brokers = route.broker_datas.iter();
         view.listers = brokers.clone().filter_map(lister).collect();
-        view.servers = brokers
-            .flat_map(|broker| broker.broker_addrs.keys().filter_map(|id| server(broker, *id)))
-            .collect();
+        let servers =
+            brokers.flat_map(|broker| broker.broker_addrs.keys().filter_map(|id| server(broker, *id)));
+        let old_servers = mem::replace(&mut view.servers, servers.collect());
         // `server` reads the cache of routes, which may have changed between the calls. Each lister must be
         // among the servers, because `report` and `divide` look its listing up there.
         view.servers.extend(view.listers.iter().map(|(peer, _)| peer.clone()));
@@ -235,7 +240,12 @@ impl Rebalancer {
             view.queues_changed_at = Some(Instant::now());
         }
         view.route = Some(route);
-        self.follow_servers();
+        // This visits all topics too, and most routes name only the servers of other topics.
+        if !view.servers.is_superset(&old_servers)
+            || view.servers.iter().any(|peer| !self.servers.contains_key(peer))
+        {
+            self.follow_servers();
+        }
         // The monitors are new, so replay the servers' latest listings to them.
         for (peer, monitor) in &self.topics[index].listers {
             self.report(peer, monitor);

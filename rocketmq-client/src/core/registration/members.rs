@@ -139,7 +139,12 @@ impl ClientMembers {
         self.0.borrow().members.clone()
     }
 
-    /// Returns a receiver that is notified when a member joins or leaves.
+    /// Notifies the subscribers that a member keeps another topic.
+    pub(super) fn topics_changed(&self) {
+        self.0.send_modify(|_| ());
+    }
+
+    /// Returns a receiver that is notified when a member joins, leaves or keeps another topic.
     pub(crate) fn subscribe(&self) -> watch::Receiver<MemberList> {
         self.0.subscribe()
     }
