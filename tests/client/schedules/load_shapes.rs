@@ -78,6 +78,62 @@ async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, true).await;
 }
 
+/// Checks that each of many queues gets about one full response in a round trip, as a single queue does.
+async fn check_wide_backlogs(kind: Kind, is_ordered: bool) {
+    let _wall_clock = PausedWallClock::enter();
+    let mut rates = Vec::new();
+    for (queues, has_batches) in sweep::cases([(256, false), (128, false), (1_000, false), (256, true)]) {
+        let cell = Cell { is_ordered, has_batches, round_trip: 50 * MS, ..Cell::new(kind, queues) };
+        let running = cell.start().await;
+        running.host.path().keeps_no_history = true;
+        rates.push((queues, has_batches, running.backlog(queues, 128).await));
+        running.end().await;
+    }
+    // Four full responses follow the small one to the long poll, which takes half a round trip.
+    assert!(rates.iter().all(|(.., rate)| *rate >= 0.7), "{rates:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_keeps_up_with_a_backlog_in_many_queues() {
+    check_wide_backlogs(Kind::Group, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
+async fn an_ordered_member_keeps_up_with_a_backlog_in_many_queues() {
+    check_wide_backlogs(Kind::Group, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
+async fn a_pull_consumer_keeps_up_with_a_backlog_in_many_queues() {
+    check_wide_backlogs(Kind::Pull, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_pull_consumer_keeps_up_with_a_backlog_in_many_queues() {
+    check_wide_backlogs(Kind::Pull, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_in_many_queues_stays_within_the_byte_limit_and_an_explicit_message_limit() {
+    let _wall_clock = PausedWallClock::enter();
+    // 2,048 of the large messages fill the 16 MiB.
+    for (body, limit, most) in [(8 << 10, None, 2_200), (10, Some(2_048), 2_048), (10, None, 256 * 32)] {
+        let cluster = Cluster::with(256, 0);
+        cluster.brokers().responses = PullResponses::Apache;
+        let builder = cluster.distant_host().member();
+        let _member = started(limit.into_iter().fold(builder, |it, limit| it.max_buffered(limit))).await;
+        sleep(SECOND).await;
+        (0..256).for_each(|id| cluster.fill(&queue(id), 64));
+        let body = body_of(body);
+        cluster.brokers().log.iter_mut().for_each(|record| record.body = body.clone());
+        sleep(SECOND).await;
+        let served = cluster.brokers().served;
+        assert!((1_024..=most).contains(&served), "{served} of {} bytes with {limit:?}", body.len());
+    }
+}
+
 /// A queue checks for a recreated topic only after it has received a message, so the first seconds do not
 /// show that cost.
 #[tokio::test(start_paused = true)]

@@ -367,7 +367,8 @@ impl Buffer {
         }
         let size = slot.queue.buffered();
         let is_ready = slot.is_ready(rules);
-        let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog() };
+        let pulled_bytes = slot.queue.activity.pulled_bytes;
+        let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog(), pulled_bytes };
         self.quotas.record(mem::replace(&mut slot.usage, usage), usage);
         // A queue can exceed its equal quota by borrowing, or through a response with large bodies. If
         // receivers cannot take its messages, the excess must not block pulls for other queues.
@@ -677,6 +678,10 @@ impl Buffered for Buffer {
 
     fn min_capacity(&self) -> Size {
         self.quotas.min_capacity()
+    }
+
+    fn backlog_capacity(&self, speculative: usize) -> usize {
+        self.quotas.backlog_capacity(speculative)
     }
 
     fn has_ready(&self) -> bool {

@@ -21,6 +21,7 @@ use crate::{
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
     let settings = &queue.topic().settings;
     let name = &queue.name;
+    let bytes = body.len();
     let in_response = match response.offset_delta {
         None => settings.in_response(&body, name),
         // The offsets of a static topic must be translated, which `read_packed` does.
@@ -59,7 +60,7 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
         };
         entries = entries.into_iter().map(keyed).collect();
     }
-    Pulled { entries, next_offset, end: response.max_offset, bounds }
+    Pulled { entries, bytes, next_offset, end: response.max_offset, bounds }
 }
 
 fn stored(entry: &BufferEntry) -> Option<StoredMessage> {

@@ -40,6 +40,11 @@
 //! A trial that finds its queue empty is followed by a long poll. The window is *oversubscribed* if it has
 //! more requesters than its limit allows messages. A credit never changes its kind.
 //!
+//! A requester that has to wait for its turn never begins to pipeline, so with a backlog in many queues the
+//! message limit would be all that arrives in a round trip. The window therefore has at least the buffer's
+//! [`backlog_capacity`](Buffered::backlog_capacity). That admits more requests, but does not enlarge them,
+//! since long polls reserve no bytes.
+//!
 //! # An example
 //!
 //! Take limits of 1,024 messages and 16 MiB, and 64 requesters that can each ask for 32 messages at most.
@@ -134,6 +139,12 @@ pub(crate) trait Buffered {
     /// How much the buffer must be able to store, even if that exceeds the limits.
     fn min_capacity(&self) -> Size {
         Size::default()
+    }
+
+    /// The capacity in messages that the queues with a backlog need, even if it exceeds the message limit. It
+    /// includes the given number of messages, which idle queues have reserved.
+    fn backlog_capacity(&self, _speculative: usize) -> usize {
+        0
     }
 
     /// Whether a receiver may find a message.
@@ -722,7 +733,8 @@ impl<B: Buffered> WindowState<B> {
             }
             Prefetch::Adaptive => buffered,
         };
-        self.max_messages(limits).saturating_sub(taken + self.reserved.messages)
+        let for_backlogs = self.buffer.backlog_capacity(self.reserved.speculative);
+        self.max_messages(limits).max(for_backlogs).saturating_sub(taken + self.reserved.messages)
     }
 
     /// The bytes that a request reserves. Without a backlog it reserves none, as long as a response of the

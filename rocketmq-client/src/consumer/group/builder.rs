@@ -260,8 +260,9 @@ impl GroupConsumerBuilder {
     /// [pipelined pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit
     /// includes the pipelined pulls, and must be at least 1.
     ///
-    /// For ordered batches, the default grows to two batches for each queue, or 2,048 messages for each if
-    /// that is less. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
+    /// The default grows to 32 messages for each queue that has a backlog, even if the application is slow.
+    /// For ordered batches, it grows to two batches for each queue, or 2,048 messages for each if that is
+    /// less. [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
     /// Use at least twice the number of queues that the member owns. If the limit is below the number of
     /// queues, each previously idle queue can exceed it by one message.

@@ -159,7 +159,8 @@ impl PullConsumerBuilder {
     /// pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the
     /// pipelined pulls.
     ///
-    /// For ordered batches, the default grows to two batches per queue, but at most 2,048 messages per queue.
+    /// The default grows to 32 messages for each queue that has a backlog, even if the application is slow.
+    /// For ordered batches, it grows to two batches per queue, but at most 2,048 messages per queue.
     /// [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
     ///
     /// If the limit is lower than the number of queues, each idle queue can add one message beyond the limit.

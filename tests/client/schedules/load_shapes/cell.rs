@@ -14,9 +14,9 @@ use tokio::{
 };
 
 use crate::support::{
-    group_brokers::PullResponses,
+    group_brokers::{Capacity, PullResponses},
     group_network::{Cluster, GROUP, Host, member, record_of},
-    network::{MS, lock},
+    network::{MS, PULL, lock},
     values::{MINUTE, SECOND, count},
 };
 
@@ -34,6 +34,8 @@ pub(super) enum Kind {
 pub(super) struct Cell {
     pub(super) kind: Kind,
     pub(super) is_ordered: bool,
+    /// Whether the handler gets batches of up to 32 messages.
+    pub(super) has_batches: bool,
     /// The total number of queues across all brokers.
     pub(super) queues: u32,
     pub(super) brokers: &'static [&'static str],
@@ -71,6 +73,7 @@ impl Cell {
         Self {
             kind,
             is_ordered: false,
+            has_batches: false,
             queues,
             brokers: &["a", "b"],
             round_trip: 10 * MS,
@@ -85,6 +88,8 @@ impl Cell {
         let cluster = Cluster::default();
         cluster.brokers().responses = PullResponses::Apache;
         cluster.brokers().allows_skips = true;
+        // With any capacity, the model's servers keep reading however many requests they hold.
+        cluster.brokers().backlogs.set_capacity("unused", PULL, Capacity { per_second: 1, max_wait: None });
         (0..self.queues).for_each(|number| cluster.fill(&self.queue(number), 0));
         let host = cluster.host();
         host.path().latency = self.round_trip / 2;
@@ -119,8 +124,8 @@ impl Cell {
 impl Running {
     async fn spawn(&self, consumer: &impl MessageConsumer) {
         let (handled, time) = (Arc::clone(&self.handled), self.cell.handler_time);
-        drop(consumer.spawn(count(20), move |message: ReceivedMessage| {
-            lock(&handled).push((record_of(&message), Instant::now()));
+        let handle = move |batch: &[ReceivedMessage]| {
+            lock(&handled).extend(batch.iter().map(|message| (record_of(message), Instant::now())));
             async move {
                 if time.is_zero() {
                     yield_now().await
@@ -129,7 +134,12 @@ impl Running {
                 }
                 Ok::<_, HandlerError>(())
             }
-        }));
+        };
+        drop(if self.cell.has_batches {
+            consumer.spawn_batches(count(20), count(32), MS, move |batch: Vec<_>| handle(&batch))
+        } else {
+            consumer.spawn(count(20), move |message| handle(&[message]))
+        });
         let began = Instant::now();
         while let Err(error) = consumer.start().await {
             assert!(began.elapsed() < 5 * MINUTE, "{error}");

@@ -20,6 +20,8 @@ pub(crate) struct Activity {
     lag: Option<MeasuredLag>,
     /// The size of the largest message in the last non-empty response. At least 1.
     pub(super) message_bytes: Option<usize>,
+    /// The length of that response, divided by its messages.
+    pub(super) pulled_bytes: usize,
     /// When a receiver last took a message.
     pub(crate) begun: Instant,
     /// When the buffer was last empty.
@@ -43,6 +45,7 @@ impl Activity {
             end: None,
             lag: None,
             message_bytes: None,
+            pulled_bytes: 0,
             begun: now,
             buffered_since: now,
         }

@@ -106,6 +106,8 @@ pub(crate) struct Reset {
 pub(crate) struct Pulled {
     /// Sorted by offset.
     pub(crate) entries: Vec<BufferEntry>,
+    /// The length of the response's body.
+    pub(crate) bytes: usize,
     pub(crate) next_offset: i64,
     /// The queue's end offset, which the next produced message will get.
     pub(crate) end: i64,
@@ -249,6 +251,7 @@ impl QueueState {
         }
         if let Some(longest) = pulled.entries.iter().map(BufferEntry::len).max() {
             self.activity.message_bytes = Some(longest.max(1));
+            self.activity.pulled_bytes = pulled.bytes / pulled.entries.len();
         }
         if let Some((_, last)) = pulled.bounds {
             self.last_read = Some(last);

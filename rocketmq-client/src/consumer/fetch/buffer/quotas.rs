@@ -4,9 +4,13 @@
 //! less than half full, queues with a backlog may borrow more, so that one hot queue among many idle queues
 //! still gets full responses.
 //!
-//! An ordered batch comes from one queue, so the default limits grow until each quota fits two batches.
+//! An ordered batch comes from one queue, so the default limits grow until each quota fits two batches. The
+//! default message limit also grows to one response for each queue with a backlog.
 
-use crate::consumer::flow::window::{Prefetch, Size};
+use crate::consumer::{
+    flow::window::{Prefetch, Size},
+    long_poll::MAX_BATCH,
+};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quotas {
@@ -26,6 +30,8 @@ pub(super) struct Quotas {
     buffered: Size,
     /// The number of queues that have a backlog at their broker.
     backlogs: usize,
+    /// The size of one message from each of those queues.
+    backlog_bytes: usize,
 }
 
 /// One queue's use of the buffer.
@@ -33,6 +39,14 @@ pub(super) struct Quotas {
 pub(super) struct Usage {
     pub(super) buffered: Size,
     pub(super) has_backlog: bool,
+    /// The bytes for each message in the queue's last response.
+    pub(super) pulled_bytes: usize,
+}
+
+impl Usage {
+    const fn backlog_bytes(self) -> usize {
+        if self.has_backlog { self.pulled_bytes } else { 0 }
+    }
 }
 
 impl Quotas {
@@ -48,6 +62,7 @@ impl Quotas {
             equal: limits,
             buffered: Size::default(),
             backlogs: 0,
+            backlog_bytes: 0,
         }
     }
 
@@ -89,10 +104,25 @@ impl Quotas {
         self.min_capacity
     }
 
+    /// One full response for each queue with a backlog, and the `speculative` messages that idle queues have
+    /// reserved, as far as they all fit into the byte limit. Zero if the application has set the message
+    /// limit.
+    ///
+    /// The window's reservations cannot enforce the byte limit here. They expect a response like the last
+    /// one, and a backlog begins with the small response to a long poll.
+    pub(super) fn backlog_capacity(&self, speculative: usize) -> usize {
+        if self.prefetch == Prefetch::Fixed {
+            return 0;
+        }
+        let fitting = self.backlogs.saturating_mul(self.limits.bytes / self.backlog_bytes.max(1));
+        fitting.min(self.backlogs * MAX_BATCH + speculative)
+    }
+
     /// Records a change in one queue's usage.
     pub(super) fn record(&mut self, before: Usage, after: Usage) {
         self.buffered = self.buffered.add(after.buffered).sub(before.buffered);
         self.backlogs = self.backlogs + usize::from(after.has_backlog) - usize::from(before.has_backlog);
+        self.backlog_bytes = self.backlog_bytes + after.backlog_bytes() - before.backlog_bytes();
     }
 
     /// The current quota of a queue with this `usage`, including what it may borrow.
@@ -128,7 +158,7 @@ mod tests {
         quotas.divide_among(256);
         assert_eq!(quotas.of(Usage::default()).messages, 8);
         let filled = Vec::from_iter((0..256).map(|_| {
-            let empty = Usage { buffered: Size::default(), has_backlog: true };
+            let empty = Usage { has_backlog: true, ..Usage::default() };
             quotas.record(Usage::default(), empty);
             let buffered = quotas.of(empty);
             quotas.record(empty, Usage { buffered, ..empty });

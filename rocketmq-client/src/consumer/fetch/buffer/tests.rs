@@ -91,7 +91,13 @@ fn pulled(offsets: impl IntoIterator<Item = i64>, end: i64, key: impl Fn(i64) ->
         let message = Message::new("orders", "apples");
         BufferEntry::new(ReceivedMessage::builder(message).queue_offset(offset).build().into(), key(offset))
     };
-    Pulled { entries: offsets.into_iter().map(entry).collect(), next_offset: end, end, bounds: None }
+    Pulled {
+        entries: offsets.into_iter().map(entry).collect(),
+        bytes: 0,
+        next_offset: end,
+        end,
+        bounds: None,
+    }
 }
 
 fn message((ticket, content): (Ticket, EntryContent)) -> Begun {

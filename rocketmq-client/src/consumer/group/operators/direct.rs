@@ -87,7 +87,11 @@ async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(),
             queue.lease = Some(QueueLease::begin());
             queue.cursor.begin_at(epoch, offset);
             let entries = vec![BufferEntry::new(message.into(), None)];
-            queue.add(epoch, Pulled { entries, next_offset: offset, end: offset, bounds: None }, now);
+            queue.add(
+                epoch,
+                Pulled { entries, bytes: 0, next_offset: offset, end: offset, bounds: None },
+                now,
+            );
             fetcher.handle(queue)
         });
         added.expect("it was just added")
