@@ -70,19 +70,6 @@ async fn a_pull_by_default_fails_if_pop_retries_have_appeared_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_consumer_of_another_topic_does_not_decide_the_mode() {
-    let broker = EmbeddedBroker::builder().topic("t", 1).topic("other", 1).start().await.unwrap();
-    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
-    let consumer = client.pull_consumer("g", "other").build().unwrap();
-    run(&broker, "produce -t other", 0).await;
-    timeout(PATIENCE, consumer.receive()).await.unwrap().unwrap().ack();
-    while !run(&broker, "group describe -g g --output json", 0).await.out.contains("\"id\"") {}
-    run(&broker, "produce -t t", 0).await;
-    run(&broker, "consume -t t -g g --count 1", 0).await;
-    run(&broker, "consume -t other -g g --count 1", 2).await;
-}
-
-#[tokio::test]
 async fn a_group_that_pulls_is_only_popped_on_request() {
     let broker = with_pop_retries().await;
     let ended = run(&broker, "consume -t t -g g --count 1 --ack none", 2).await;

@@ -72,6 +72,19 @@ async fn without_a_mode_the_command_pops_beside_a_pop_consumer_and_refuses_besid
 }
 
 #[tokio::test]
+async fn a_consumer_of_another_topic_does_not_decide_the_mode() {
+    let cluster = cluster_for_consumers();
+    let case = cases(cluster, "stranded-elsewhere", 1, &[Kind::Pull]).remove(0);
+    let other = case.started(case.consumer(&case.client())).await;
+    wait_for_member(cluster, &case.name);
+    cluster.create_topic("stranded-own-topic", 1).unwrap();
+    run(cluster, "produce -t stranded-own-topic", 0).await;
+    run(cluster, &format!("consume -t stranded-own-topic -g {} --count 1 --idle-timeout 1m", case.name), 0)
+        .await;
+    other.shutdown(BUDGET).await;
+}
+
+#[tokio::test]
 async fn without_a_mode_an_sql_filter_pulls_if_the_broker_can_and_otherwise_pops() {
     let name = "stranded-sql";
     for (cluster, pops) in [(cluster_for_consumers(), false), (&*pair().lock().await, true)] {

@@ -149,6 +149,16 @@ async fn brokers_see_the_namespace_and_the_application_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_subscription_that_includes_the_namespace_gets_its_retries() {
+    let cluster = Cluster::default();
+    cluster.fill(&MessageQueue::new("shop%orders", "a", 0), 1);
+    let client = cluster.host().client().namespace("shop").build().unwrap();
+    let consumer = started(client.group_consumer(GROUP).subscribe("shop%orders", MessageFilter::All)).await;
+    receive(&consumer).await.retry().await.unwrap();
+    assert_eq!(receive(&consumer).await.attempt(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_finishes_commits_unlocks_and_leaves_in_this_order() {
     for (order, of_client) in Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]) {
         let cluster = Cluster::with(1, 100);

@@ -279,10 +279,13 @@ impl Fetcher {
 
     /// Whether the subscriptions may include a message of the retry topic. Only brokers evaluate SQL.
     fn covers(&self, retry: &ReceivedMessage) -> bool {
+        // The application may name a topic with or without the namespace.
+        let namespace = self.client.routes.namespace();
         let covers = |Topic { name, settings, .. }: &Topic| {
             // When Java's client sends back a dead letter, the retry names the letter's original topic.
             name.starts_with(DEAD_LETTER_PREFIX)
-                || (**name == *retry.topic() && settings.filter.accepts(|| retry.tag()))
+                || (namespace.qualify(name) == namespace.qualify(retry.topic())
+                    && settings.filter.accepts(|| retry.tag()))
         };
         // An operator may deliver any message, and one that was sent to a retry topic names no other topic.
         !retry.queue().topic().starts_with(RETRY_PREFIX)
