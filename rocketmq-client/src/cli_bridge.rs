@@ -13,7 +13,7 @@ use std::time::Duration;
 pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
 pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{
-    client::Client, compatibility::Feature, consumer::members::visit, observe::command,
+    client::Client, compatibility::Feature, consumer::members::visit, observe::command, offsets::Offsets,
     protocol::consume::pull, runtime::sync,
 };
 
@@ -36,6 +36,11 @@ impl<T> Mutex<T> {
     pub fn into_inner(self) -> T {
         self.0.into_inner()
     }
+}
+
+/// Makes the timeout of `offsets` restart for a broker whenever that returns an offset.
+pub fn stepwise(offsets: Offsets) -> Offsets {
+    offsets.stepwise()
 }
 
 /// Fills in the placeholders, such as `TOPIC`, of each `rmq` command that `text` quotes in backticks.

@@ -60,6 +60,11 @@ use crate::{
 /// caller has abandoned still counts against these limits until the broker responds or the connection closes,
 /// for up to 30 s (5 s at a proxy).
 ///
+/// For more than 32 queues of a topic at one broker, [`earliest`](Self::earliest), [`latest`](Self::latest)
+/// and [`committed`](Self::committed) also ask the broker for a list of all their offsets, which counts as one
+/// read. They then take a few round trips, however many queues there are. Static topics, proxies, and brokers
+/// that refuse the list need one request per queue, as do the other methods.
+///
 /// # Examples
 ///
 /// ```no_run
@@ -105,6 +110,7 @@ impl Offsets {
     pub(crate) const fn new(client: Arc<ClientCore>) -> Self {
         let limits = CallLimits {
             time: TimeLimit::Call(DEFAULT_TIMEOUT),
+            restarts: false,
             concurrency: DEFAULT_CONCURRENCY,
             servers: Servers { replicas: false, unlisted: false },
         };
@@ -124,6 +130,15 @@ impl Offsets {
         let mut offsets = Self::new(client);
         offsets.limits.time = TimeLimit::Silence;
         offsets
+    }
+
+    /// For `rmq`, whose timeout applies to each step: it restarts for a broker whenever that returns an
+    /// offset. A call may use all of the client's limit.
+    #[cfg(feature = "cli")]
+    pub(crate) fn stepwise(mut self) -> Self {
+        self.limits.restarts = true;
+        self.limits.concurrency = self.client.reads.max();
+        self
     }
 
     /// Rate-limits the failure log, for a caller that retries until it succeeds.

@@ -247,27 +247,25 @@ impl GroupReader {
         let entries = BTreeMap::from_iter(topics.into_iter().zip(entries));
         // The statistics of a static topic describe physical queues, which have other ids and offsets.
         let is_static = |topic: &String| entries[topic].as_ref().is_some_and(|it| it.static_queues.is_some());
-        let stats = stats.iter().filter(|(queue, _)| !is_static(&queue.topic));
-        let mut queues = broker
-            .try_all(stats.map(|(queue, stats)| broker.progress(group, queue, *stats)).collect())
-            .await?;
-        for topic in entries.keys().filter(|topic| !listed.contains(*topic) && !is_static(topic)) {
-            let stats = broker.consume_stats(group, Some(topic)).await?.offset_table.0;
+        let ordinary = Vec::from_iter(stats.iter().filter(|(queue, _)| !is_static(&queue.topic)));
+        let mut queues = broker.progress(group, ordinary).await?;
+        let uncommitted = entries.keys().filter(|topic| !listed.contains(*topic) && !is_static(topic));
+        let reads = uncommitted.map(|topic| broker.consume_stats(group, Some(topic)));
+        for stats in broker.try_all(reads.collect()).await? {
+            let stats = stats.offset_table.0;
             queues.extend(
                 stats.iter().map(|(queue, stats)| broker.group_queue(queue, None, stats.broker_offset)),
             );
-            broker.renew();
         }
-        let unlisted = entries
-            .iter()
-            .filter_map(|(topic, entry)| Some(self.unlisted(broker, topic, entry.as_ref()?, &queues)));
-        let unlisted = broker.try_all(unlisted.collect()).await?;
-        queues.extend(unlisted.into_iter().flatten());
-        for topic in entries.keys() {
-            let name = broker.admin.strip(topic);
-            let behind = queues.iter_mut().filter(|it| it.queue.topic() == name && it.lag() > Some(0));
-            broker.add_lag_times(group, topic, behind.collect(), is_static(topic)).await?;
+        queues.extend(self.unlisted(broker, &entries, &queues).await?);
+        let names = BTreeMap::from_iter(entries.keys().map(|topic| (broker.admin.strip(topic), *topic)));
+        let mut behind = BTreeMap::<_, Vec<_>>::new();
+        for queue in queues.iter_mut().filter(|it| it.lag() > Some(0)) {
+            if let Some(topic) = names.get(queue.queue.topic()) {
+                behind.entry(*topic).or_default().push(queue);
+            }
         }
+        broker.add_lag_times(group, behind, is_static).await?;
         queues.sort_by(|one, other| one.queue.cmp(&other.queue));
         Ok((queues, consume_tps))
     }
@@ -281,32 +279,33 @@ impl GroupReader {
         Ok(route.into_iter().find(|known| *known.name == *broker.name))
     }
 
-    /// The queues in the route `entry` of `topic` that are not among the `listed` ones. A broker lists only
+    /// The queues in the route `entries` of topics that are not among the `listed` ones. A broker lists only
     /// its read queues.
     async fn unlisted(
         &self,
         broker: &BrokerCaller,
-        topic: &str,
-        entry: &TopicBroker,
+        entries: &BTreeMap<&String, Option<TopicBroker>>,
         listed: &[GroupQueue],
     ) -> Result<Vec<GroupQueue>, AdminError> {
-        let name = broker.admin.strip(topic);
-        let ids = entry.static_queues.clone().unwrap_or_else(|| (0..entry.queues()).collect());
-        let listed = listed
-            .iter()
-            .filter(|it| it.queue.topic() == name)
-            .map(|it| it.queue.id())
-            .collect::<BTreeSet<_>>();
-        let read = |id: u32| async move {
-            let queue = QueueName {
-                broker_name: broker.name.to_string(),
-                queue_id: id.cast_signed(),
-                topic: topic.into(),
-            };
-            let committed = broker.committed(&self.group, topic, queue.queue_id).await?;
-            Ok(broker.group_queue(&queue, committed, broker.end(topic, queue.queue_id).await?))
-        };
-        broker.try_all(ids.into_iter().filter(|id| !listed.contains(id)).map(read).collect()).await
+        let listed = BTreeSet::from_iter(listed.iter().map(|it| (it.queue.topic(), it.queue.id())));
+        let mut reads = Vec::new();
+        for (topic, entry) in entries {
+            let Some(entry) = entry else { continue };
+            let name = broker.admin.strip(topic);
+            let ids = entry.static_queues.clone().unwrap_or_else(|| (0..entry.queues()).collect());
+            for id in ids.into_iter().filter(|id| !listed.contains(&(&*name, *id))) {
+                let queue = QueueName {
+                    broker_name: broker.name.to_string(),
+                    queue_id: id.cast_signed(),
+                    topic: (*topic).clone(),
+                };
+                reads.push(async move {
+                    let committed = broker.committed(&self.group, &queue.topic, queue.queue_id).await?;
+                    Ok(broker.group_queue(&queue, committed, broker.end(&queue.topic, queue.queue_id).await?))
+                });
+            }
+        }
+        broker.try_all(reads).await
     }
 }
 
@@ -330,27 +329,34 @@ impl BrokerCaller {
         Some(queues.values().map(of_queue).fold(DeadLetterCount::default(), DeadLetterCount::merge))
     }
 
-    /// Fills in `lag_time`. Brokers only report times for physical write queues, so for other queues this
-    /// reads the next message.
+    /// Fills in `lag_time` for the queues that are `behind`, by topic. Brokers only report times for physical
+    /// write queues, so for other queues this reads the next message.
     async fn add_lag_times(
         &self,
         group: &str,
-        topic: &str,
-        behind: Vec<&mut GroupQueue>,
-        is_static: bool,
+        behind: BTreeMap<&String, Vec<&mut GroupQueue>>,
+        is_static: impl Fn(&String) -> bool,
     ) -> Result<(), AdminError> {
-        if behind.is_empty() {
-            return Ok(());
+        let mut lists = Vec::new();
+        for &topic in behind.keys() {
+            lists.push(async move {
+                Ok(self.read("list of times", &GetTimeSpans { group, topic }).await?.ages())
+            });
         }
-        let ages = &self.read("list of times", &GetTimeSpans { group, topic }).await?.ages();
-        let reads = behind.into_iter().map(|it| async move {
-            it.lag_time = match ages.get(&it.queue.id().cast_signed()).filter(|_| !is_static) {
-                Some(age) => Some(*age),
-                None => self.age_at(&it.queue, it.committed.unwrap_or(0)).await,
-            };
-            Ok(())
-        });
-        self.try_all(reads.collect()).await.map(drop)
+        let ages = self.try_all(lists).await?;
+        let mut reads = Vec::new();
+        for ((topic, queues), ages) in behind.into_iter().zip(ages) {
+            for it in queues {
+                it.lag_time = ages.get(&it.queue.id().cast_signed()).copied().filter(|_| !is_static(topic));
+                if it.lag_time.is_none() {
+                    reads.push(async move {
+                        it.lag_time = self.age_at(&it.queue, it.committed.unwrap_or(0)).await;
+                        Ok(())
+                    });
+                }
+            }
+        }
+        self.try_all(reads).await.map(drop)
     }
 
     /// `None` if the message cannot be read, for example for lack of permission.
@@ -361,17 +367,41 @@ impl BrokerCaller {
         Some(wall_clock().duration_since(stored_at).unwrap_or_default())
     }
 
+    /// Completes the `stats` of queues that are not static. They have a 0 for a queue without an offset.
     async fn progress(
         &self,
         group: &str,
-        queue: &QueueName,
-        stats: QueueStats,
-    ) -> Result<GroupQueue, AdminError> {
-        let committed = match stats.consumer_offset {
-            0 => self.committed(group, &queue.topic, queue.queue_id).await?,
-            offset => (offset > 0).then_some(offset),
-        };
-        Ok(self.group_queue(queue, committed, stats.broker_offset))
+        stats: Vec<(&QueueName, &QueueStats)>,
+    ) -> Result<Vec<GroupQueue>, AdminError> {
+        let mut queues = Vec::new();
+        let mut zeros = BTreeMap::<&str, Vec<_>>::new();
+        for (queue, stats) in stats {
+            match stats.consumer_offset {
+                0 => zeros.entry(&queue.topic).or_default().push((queue, stats.broker_offset)),
+                offset => {
+                    queues.push(self.group_queue(queue, (offset > 0).then_some(offset), stats.broker_offset))
+                }
+            }
+        }
+        let mut lists = Vec::new();
+        for (topic, queues) in &zeros {
+            lists.push(async move { Ok(self.listed_commits(group, topic, queues.len()).await) });
+        }
+        let lists = self.try_all(lists).await?;
+        let mut reads = Vec::new();
+        for (zeros, listed) in zeros.values().zip(lists) {
+            for &(queue, latest) in zeros {
+                match listed.get(&queue.queue_id) {
+                    Some(committed) => queues.push(self.group_queue(queue, *committed, latest)),
+                    None => reads.push(async move {
+                        let committed = self.committed(group, &queue.topic, queue.queue_id).await?;
+                        Ok(self.group_queue(queue, committed, latest))
+                    }),
+                }
+            }
+        }
+        queues.extend(self.try_all(reads).await?);
+        Ok(queues)
     }
 
     fn group_queue(&self, queue: &QueueName, committed: Option<i64>, latest: i64) -> GroupQueue {

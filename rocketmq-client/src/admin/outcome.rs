@@ -1,14 +1,14 @@
 //! Calls to several brokers, with an outcome for each.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
+use rocketmq_transport::{Admission, CallOptions, ExpiryPolicy, Peer, RequestDeadline};
 
 use super::{brokers::BrokerSelection, error::AdminError, handle::Admin, topic_broker::TopicBroker};
 use crate::{
-    cluster::requests::queue_offsets::QueueOffsets,
+    cluster::requests::{queue_offsets::QueueOffsets, topic_offsets::MAX_SINGLE_READS},
     compatibility::ServerVersion,
     error::operation::{OperationError, PeerFailure},
     protocol::{
@@ -123,6 +123,7 @@ pub(super) struct BrokerCaller {
     /// As in [`Target`].
     pub(super) is_static: bool,
     deadline: Mutex<RequestDeadline>,
+    expiry: ExpiryPolicy,
 }
 
 impl BrokerCaller {
@@ -134,6 +135,17 @@ impl BrokerCaller {
             queues: 0,
             is_static: false,
             deadline: Mutex::new(deadline),
+            expiry: ExpiryPolicy::AtDeadline,
+        }
+    }
+
+    /// A caller for overlapping requests with large responses. Each request has the whole timeout, and does
+    /// not time out while the responses before it are arriving.
+    pub(super) fn pipelined(&self) -> Self {
+        let deadline = RequestDeadline::after(self.admin.timeout);
+        Self {
+            expiry: ExpiryPolicy::OnSilence,
+            ..Self::new(&self.admin, &self.name, self.peer.clone(), deadline)
         }
     }
 
@@ -201,6 +213,21 @@ impl BrokerCaller {
         self.queue(topic, queue_id).first_from(time_ms).await.map_err(|error| self.failure(error))
     }
 
+    /// By queue id, those commits of `group` that the broker lists for `topic`, which must not be static.
+    /// Empty if the list fails, or if the number of wanted `queues` is too small to ask for it.
+    pub(super) async fn listed_commits(
+        &self,
+        group: &str,
+        topic: &str,
+        queues: usize,
+    ) -> BTreeMap<i32, Option<i64>> {
+        if queues <= MAX_SINGLE_READS {
+            return BTreeMap::new();
+        }
+        let listed = self.queue(topic, 0).optional().listed_commits(group).await;
+        listed.inspect(|_| self.renew()).unwrap_or_default()
+    }
+
     /// The offsets of the messages that a queue stores.
     pub(super) async fn range(&self, topic: &str, queue_id: i32) -> Result<Range<i64>, AdminError> {
         let queue = self.queue(topic, queue_id);
@@ -219,6 +246,7 @@ impl BrokerCaller {
     pub(super) fn options(&self) -> CallOptions {
         let mut options = CallOptions::from(self.deadline());
         options.admission = Admission::Wait;
+        options.expiry = self.expiry;
         options
     }
 
@@ -250,4 +278,4 @@ impl BrokerCaller {
 
 /// The maximum number of concurrent reads per broker: half of the threads that a broker uses for admin
 /// requests by default.
-const MAX_READS: usize = 8;
+pub(super) const MAX_READS: usize = 8;

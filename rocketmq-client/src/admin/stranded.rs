@@ -37,12 +37,8 @@ impl Admin {
         // A broker that has just failed would cost a second timeout.
         targets.retain(|target| found.brokers.iter().any(|it| it.broker == target.name && it.result.is_ok()));
         let read = |broker: BrokerCaller| async move {
-            let mut stranded = Vec::new();
-            for topic in topics {
-                stranded.extend(unread_in(&broker, group, topic).await?);
-                broker.renew();
-            }
-            Ok(stranded)
+            let reads = topics.iter().map(|topic| unread_in(&broker, group, topic));
+            Ok(broker.try_all(reads.collect()).await?.concat())
         };
         let outcomes = self.fan_out(targets, RequestDeadline::after(self.timeout), read).await;
         for (known, outcome) in found.brokers.iter_mut().flat_map(|it| &mut it.result).zip(outcomes) {

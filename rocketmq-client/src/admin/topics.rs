@@ -3,7 +3,7 @@
 //! A request replaces all of a topic's settings, so each change reads them first and sends the unchanged ones
 //! back.
 
-use std::{num::NonZeroU16, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, num::NonZeroU16, ops::Range, sync::Arc};
 
 use rocketmq_transport::{Excerpt, RequestDeadline};
 
@@ -15,6 +15,7 @@ use super::{
     topic_options::{TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings},
 };
 use crate::{
+    cluster::requests::topic_offsets::MAX_SINGLE_READS,
     message::validate,
     protocol::{
         admin::{
@@ -256,7 +257,13 @@ impl BrokerCaller {
         queues: Range<u32>,
         is_compacted: bool,
     ) -> Result<u64, AdminError> {
+        let listed =
+            &if queues.len() > MAX_SINGLE_READS { self.exact_ranges(topic).await } else { BTreeMap::new() };
         let count = |id: u32| async move {
+            if let Some(range) = listed.get(&id.cast_signed()) {
+                let first = if is_compacted { 0 } else { range.start.min(range.end) };
+                return Ok(range.end.abs_diff(first));
+            }
             let end = self.end(topic, id.cast_signed()).await?;
             if is_compacted || end == 0 {
                 return Ok(end.unsigned_abs());
@@ -266,6 +273,21 @@ impl BrokerCaller {
             Ok(end.abs_diff(first.clamp(0, end)))
         };
         Ok(self.try_all(queues.map(count).collect()).await?.into_iter().fold(0, u64::saturating_add))
+    }
+
+    /// By queue id, those listed ranges of `topic` that are exact. Empty if a request fails.
+    async fn exact_ranges(&self, topic: &str) -> BTreeMap<i32, Range<i64>> {
+        let queue = self.queue(topic, 0).optional();
+        let name = self.admin.strip(topic);
+        let route = self.admin.route_if_any(&name, queue.options.deadline);
+        let (Ok(route), Ok(version), Ok(mut ranges)) =
+            tokio::join!(route, self.version(), queue.listed_ranges())
+        else {
+            return BTreeMap::new();
+        };
+        let is_static = route.iter().any(|it| it.static_queues.is_some());
+        ranges.retain(|_, range| !is_static && (range.end == 0 || !version.lists_expired_messages()));
+        ranges
     }
 }
 

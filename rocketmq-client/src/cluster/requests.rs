@@ -7,3 +7,4 @@ pub(crate) mod optional;
 pub(crate) mod queue_offsets;
 pub(crate) mod retry;
 pub(crate) mod retry_queues;
+pub(crate) mod topic_offsets;

@@ -1,9 +1,6 @@
 //! Finding the broker for each queue of an offset call.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use rocketmq_transport::Peer;
@@ -62,6 +59,7 @@ pub(super) async fn find_brokers(
             }
             master => master.cloned(),
         };
+        let is_static = route.as_ref().is_ok_and(|route| !route.topic_queue_mapping_by_broker.is_empty());
         for index in indexes {
             let peer = match &route {
                 Ok(route) => check(route, &queues[index])
@@ -70,8 +68,9 @@ pub(super) async fn find_brokers(
             };
             match peer.or_else(|error| servers.unlisted_master(routes, &queues[index]).ok_or(error)) {
                 Ok(peer) => {
-                    let new = || BrokerQueues { peer: peer.clone(), pending: VecDeque::new() };
-                    brokers.entry(peer.clone()).or_insert_with(new).pending.push_back(index);
+                    let broker = brokers.entry(peer.clone()).or_insert_with(|| BrokerQueues::new(peer));
+                    broker.pending.push_back(index);
+                    broker.has_static |= is_static;
                 }
                 Err(error) => outcomes[index] = Some(Err(error)),
             }

@@ -3,17 +3,22 @@
 //! Workers take each broker's queues one at a time. A slow read stops counting against the concurrency, and
 //! queues that got no response in an earlier call are read last, so that no queue starves the others.
 //!
+//! If a call has many queues of a topic at a broker, it also asks for a list of all their offsets. The workers
+//! do not wait for that list, so nothing is lost if it fails. It only takes the queues that they have not
+//! begun.
+//!
 //! A broker that handles a group's first two commits to a topic concurrently keeps only one. The first commit
 //! for each topic and broker is therefore sent alone.
 
 use std::{
+    collections::BTreeMap,
     num::NonZeroUsize,
     pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use rocketmq_transport::Peer;
+use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::{
     sync::mpsc,
     task::JoinSet,
@@ -32,6 +37,7 @@ use crate::{
     address::AnnouncedAddress,
     cluster::{
         brokers::{address_check::OptionalAddressCheck, read_limits::Reader},
+        requests::topic_offsets::MAX_SINGLE_READS,
         time_limit::TimeLimit,
     },
     core::ClientCore,
@@ -47,6 +53,8 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
     pub(super) time: TimeLimit,
+    /// Whether the timeout restarts for a broker whenever it returns an offset.
+    pub(super) restarts: bool,
     /// The number of reads at each broker at the same time.
     pub(super) concurrency: NonZeroUsize,
     pub(super) servers: Servers,
@@ -98,8 +106,8 @@ pub(super) fn run(
         };
         let concurrency =
             if reader.is_commit_of_consumer() { CONCURRENT_COMMITS } else { limits.concurrency.get() };
-        let fan_out =
-            Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });
+        let brokers = brokers.into_iter().map(Mutex::new).collect();
+        let fan_out = Arc::new(FanOut { reader, queues, brokers, restarts: limits.restarts });
         fan_out.run(concurrency, &mut outcomes).await;
         let not_started = || Err(OffsetError::DeadlineExpired(OffsetStage::NotStarted));
         let outcome = |index: usize| {
@@ -120,6 +128,7 @@ struct FanOut {
     reader: QueueReader,
     queues: Vec<MessageQueue>,
     brokers: Vec<Mutex<BrokerQueues>>,
+    restarts: bool,
 }
 
 /// A worker's report to the call that spawned it.
@@ -138,6 +147,8 @@ impl FanOut {
         }
         let (progress, mut messages) = mpsc::unbounded_channel();
         let mut workers = JoinSet::new();
+        // Dropped, and so abandoned, once the workers are done.
+        let mut lists = JoinSet::new();
         let turn = self.reader.client.reads.next_turn();
         for (index, broker) in self.brokers.iter().enumerate() {
             let mut broker = broker.lock();
@@ -145,6 +156,10 @@ impl FanOut {
             broker.arrange(turn.wrapping_mul(concurrency), |peer, index| {
                 reads.is_read(peer, &self.reader.caller, &self.queues[index])
             });
+            let topics = self.large_topics(&broker);
+            if !topics.is_empty() && self.reader.may_list(&broker.peer) {
+                lists.spawn(boxed(Arc::clone(self).list(index, topics, progress.clone())));
+            }
             for _ in 0..concurrency.min(broker.pending.len()) {
                 workers.spawn(boxed(Arc::clone(self).work(index, progress.clone())));
             }
@@ -169,15 +184,16 @@ impl FanOut {
     /// The fast path for one queue, which a consumer takes for each queue that it starts. The read is spawned
     /// so that its permit is released even if the caller stops polling.
     async fn run_single(self: Arc<Self>) -> Option<QueueOutcome> {
-        let (peer, index) = self.next(0)?;
-        let read = tokio::spawn(boxed(async move { self.reader.run(peer, &self.queues[index]).await }));
+        let (peer, index, deadline) = self.next(0)?;
+        let read =
+            tokio::spawn(boxed(async move { self.reader.run(peer, &self.queues[index], deadline).await }));
         joined(AbortOnDropHandle::new(read).await)
     }
 
     /// Reads queues of a broker until none is left, the deadline passes, or a read turns out slow.
     async fn work(self: Arc<Self>, broker: usize, progress: mpsc::UnboundedSender<Progress>) {
-        while let Some((peer, index)) = self.next(broker) {
-            let mut read = pin!(self.reader.run(peer, &self.queues[index]));
+        while let Some((peer, index, deadline)) = self.next(broker) {
+            let mut read = pin!(self.reader.run(peer, &self.queues[index], deadline));
             let in_time = tokio::select! {
                 biased;
                 outcome = &mut read => Some(outcome),
@@ -191,6 +207,9 @@ impl FanOut {
                     read.await
                 }
             };
+            if self.restarts && outcome.is_ok() {
+                self.brokers[broker].lock().answered_at = Some(Instant::now());
+            }
             let _ = progress.send(Progress::Ended(index, outcome));
             if is_slow {
                 return;
@@ -198,13 +217,46 @@ impl FanOut {
         }
     }
 
-    fn next(&self, broker: usize) -> Option<(Peer, usize)> {
-        if self.reader.is_over() {
-            return None;
+    /// One queue of each topic that is worth listing at `broker`.
+    fn large_topics(&self, broker: &BrokerQueues) -> Vec<MessageQueue> {
+        if broker.has_static || broker.pending.len() <= MAX_SINGLE_READS {
+            return Vec::new();
         }
+        let mut topics = BTreeMap::new();
+        for queue in broker.pending.iter().map(|index| &self.queues[*index]) {
+            topics.entry(queue.topic()).or_insert((queue, 0)).1 += 1;
+        }
+        let large = topics.into_values().filter(|(_, count)| *count > MAX_SINGLE_READS);
+        large.map(|(queue, _)| queue.clone()).collect()
+    }
+
+    /// Ends a broker's pending queues with the offsets that it lists for the topics of `samples`.
+    async fn list(
+        self: Arc<Self>,
+        broker: usize,
+        samples: Vec<MessageQueue>,
+        progress: mpsc::UnboundedSender<Progress>,
+    ) {
+        let broker = &self.brokers[broker];
+        let peer = broker.lock().peer.clone();
+        for sample in &samples {
+            let Some(deadline) = self.reader.deadline(broker.lock().answered_at) else { return };
+            let Ok(listed) = self.reader.list(&peer, sample, deadline).await else { continue };
+            // Report under the lock, because the call returns once the workers find no queue.
+            broker.lock().pending.retain(|index| {
+                let queue = &self.queues[*index];
+                let is_listed = queue.topic() == sample.topic() && queue.broker() == sample.broker();
+                let offset = listed.get(&queue.id().cast_signed()).filter(|_| is_listed);
+                offset.is_none_or(|offset| progress.send(Progress::Ended(*index, Ok(*offset))).is_err())
+            });
+        }
+    }
+
+    fn next(&self, broker: usize) -> Option<(Peer, usize, RequestDeadline)> {
         let mut broker = self.brokers[broker].lock();
+        let deadline = self.reader.deadline(broker.answered_at)?;
         let index = broker.pending.pop_front()?;
-        Some((broker.peer.clone(), index))
+        Some((broker.peer.clone(), index, deadline))
     }
 }
 

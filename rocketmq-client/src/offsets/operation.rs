@@ -50,6 +50,14 @@ impl OffsetOperation {
         !matches!(self, Self::Commit { .. })
     }
 
+    /// Whether a broker can list the results for all queues of a topic.
+    pub(super) const fn can_be_listed(&self) -> bool {
+        matches!(
+            self,
+            Self::Earliest | Self::Latest | Self::Committed { otherwise: Uncommitted::NotFound, .. }
+        )
+    }
+
     /// The consumer group that the operation concerns, if any.
     pub(super) const fn group(&self) -> Option<&Arc<str>> {
         match self {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use rocketmq_transport::Peer;
+use tokio::time::Instant;
 
 use super::error::OffsetError;
 use crate::{message::queue::MessageQueue, protocol::route::TopicRoute};
@@ -35,9 +36,17 @@ impl FromIterator<MessageQueue> for DistinctQueues {
 pub(super) struct BrokerQueues {
     pub(super) peer: Peer,
     pub(super) pending: VecDeque<usize>,
+    /// Whether any of the queues belongs to a static topic.
+    pub(super) has_static: bool,
+    /// When the broker last returned an offset, if that restarts the call's timeout.
+    pub(super) answered_at: Option<Instant>,
 }
 
 impl BrokerQueues {
+    pub(super) const fn new(peer: Peer) -> Self {
+        Self { peer, pending: VecDeque::new(), has_static: false, answered_at: None }
+    }
+
     /// Rotates the queues by `offset`. Queues that another call is reading (`is_read`) go last, because that
     /// read may never complete.
     pub(super) fn arrange(&mut self, offset: usize, is_read: impl Fn(&Peer, usize) -> bool) {

@@ -43,7 +43,7 @@ use crate::{
             read_limits::{Exclusive, ReadPermit, Reader},
         },
         requests::{
-            optional::optional_call,
+            optional::{may_stay_unanswered, optional_call},
             queue_offsets::QueueOffsets,
             retry::{BrokerRetry, call_options},
         },
@@ -91,14 +91,46 @@ pub(super) struct QueueReader {
 pub(super) type CommittedTopics = Arc<Mutex<BTreeMap<MessageQueue, Peer>>>;
 
 impl QueueReader {
-    fn deadline(&self) -> RequestDeadline {
-        RequestDeadline::from(self.since, self.limit.time())
+    /// The deadline for a queue that begins now, or `None` if it is too late for that. `restarted` is when
+    /// the timeout last restarted, if it has.
+    ///
+    /// A call that is limited by silence has no overall deadline: it continues as long as the broker responds.
+    pub(super) fn deadline(&self, restarted: Option<Instant>) -> Option<RequestDeadline> {
+        let deadline = RequestDeadline::from(restarted.unwrap_or(self.since), self.limit.time());
+        (self.limit == TimeLimit::Silence || !deadline.is_expired(Instant::now())).then_some(deadline)
     }
 
-    /// Whether no further queue may begin. A call that is limited by silence has no overall deadline: it
-    /// continues as long as the broker responds.
-    pub(super) fn is_over(&self) -> bool {
-        self.limit != TimeLimit::Silence && self.deadline().is_expired(Instant::now())
+    /// Whether [`list`](Self::list) may be used at `peer`. Consumers keep to the requests that Java's make,
+    /// and proxies do not serve lists. A list that gets no response must leave a permit for the queues.
+    pub(super) fn may_list(&self, peer: &Peer) -> bool {
+        self.operation.can_be_listed()
+            && !self.caller.is_consumer()
+            && self.client.reads.max().get() > 1
+            && !self.client.routes.is_proxy(peer)
+    }
+
+    /// The results that `peer` lists for the topic of `queue`, by queue id. Makes one attempt.
+    pub(super) async fn list(
+        &self,
+        peer: &Peer,
+        queue: &MessageQueue,
+        deadline: RequestDeadline,
+    ) -> Result<BTreeMap<i32, Option<i64>>, OperationError> {
+        let ClientCore { reads, routes, transport, log, .. } = &*self.client;
+        let own = reads.reserve(peer, &self.caller, Exclusive::Listing).await;
+        let permit = Arc::new(reads.acquire(peer, &self.caller, [Some(own), None]).await);
+        let sent = Instant::now();
+        let keep_permit = |late| self.keep_permit(Arc::clone(&permit), peer, queue, late, sent);
+        let topic = routes.namespace().qualify(queue.topic());
+        let options = may_stay_unanswered(call_options(deadline));
+        let at = QueueOffsets::of(transport, log, peer, queue, &topic, options);
+        let at = QueueOffsets { on_late: Some(&keep_permit), ..at };
+        if let Some(group) = self.operation.group() {
+            return at.listed_commits(&routes.namespace().qualify(group)).await;
+        }
+        let is_latest = matches!(self.operation, OffsetOperation::Latest);
+        let ranges = at.listed_ranges().await?.into_iter();
+        Ok(ranges.map(|(id, range)| (id, Some(if is_latest { range.end } else { range.start }))).collect())
     }
 
     /// A consumer's commits bypass the read limit. They are cheap, since brokers keep offsets in memory, and
@@ -111,17 +143,22 @@ impl QueueReader {
     /// is safe, and follows a broker that moves.
     ///
     /// If the future is dropped, a request that was not started is withdrawn.
-    pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
+    pub(super) async fn run(
+        &self,
+        peer: Peer,
+        queue: &MessageQueue,
+        deadline: RequestDeadline,
+    ) -> QueueOutcome {
         let routes = &self.client.routes;
         let topic = queue.shared_topic();
-        let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline());
+        let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, deadline);
         if !self.operation.is_read() {
             // A retried commit could overwrite a later one.
             retry = retry.at_most_once();
         }
         // `retry` may repeat the request after an outer error. An inner error is final.
         let request = |peer| async move {
-            let Some(permit) = self.acquire_in_time(&peer, queue).await else {
+            let Some(permit) = self.acquire_in_time(&peer, queue, deadline).await else {
                 return Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued)));
             };
             // Checked after the wait, during which the connection may have closed.
@@ -135,7 +172,7 @@ impl QueueReader {
                 // Another broker may have taken over the address, and its offsets would be wrong here.
                 return Ok(Err(OffsetError::NoSuchBroker));
             }
-            let result = self.send(&peer, queue, permit).await;
+            let result = self.send(&peer, queue, permit, deadline).await;
             if !matches!(result, Err(OperationError::Transport(_))) {
                 // Even a refusal shows that the broker is not silent, so queued requests keep waiting.
                 awaited.answered();
@@ -151,10 +188,15 @@ impl QueueReader {
     }
 
     /// Waits for a permit. `None` if the time limit ends first.
-    async fn acquire_in_time(&self, peer: &Peer, queue: &MessageQueue) -> Option<ReadPermit> {
+    async fn acquire_in_time(
+        &self,
+        peer: &Peer,
+        queue: &MessageQueue,
+        deadline: RequestDeadline,
+    ) -> Option<ReadPermit> {
         let acquire = self.acquire(peer, queue);
         match self.limit {
-            TimeLimit::Call(_) => until(self.deadline().at(), acquire).await,
+            TimeLimit::Call(_) => until(deadline.at(), acquire).await,
             TimeLimit::Silence => tokio::select! {
                 // Otherwise the queues at a silent broker would time out one after the other.
                 biased;
@@ -210,12 +252,13 @@ impl QueueReader {
         peer: &Peer,
         queue: &MessageQueue,
         permit: ReadPermit,
+        deadline: RequestDeadline,
     ) -> Result<Option<i64>, OperationError> {
         let namespace = self.client.routes.namespace();
         let sent = Instant::now();
         // The permit is only shared if the request gets no response, so allocate the `Arc` lazily.
         let permit = LazyLock::new(|| Arc::new(permit));
-        let options = self.limit.apply(call_options(self.deadline()));
+        let options = self.limit.apply(call_options(deadline));
         let keep_permit = |late| self.keep_permit(Arc::clone(&permit), peer, queue, late, sent);
         let at = QueueOffsets {
             transport: &self.client.transport,

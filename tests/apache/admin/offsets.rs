@@ -7,8 +7,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, Message, MessageQueue, OffsetError, OffsetResults, OffsetStage, Offsets, OperationError,
-    Producer, RouteErrorKind, SendErrorKind, SendOptions, TimeBoundary,
+    BrokerSelection, Client, Message, MessageQueue, OffsetError, OffsetResults, OffsetStage, Offsets,
+    OperationError, Producer, ResetPoint, RouteErrorKind, SendErrorKind, SendOptions, TimeBoundary,
 };
 use rocketmq_tests::apache::{Cluster, Member, connections_to, run_java};
 use rocketmq_transport::Code;
@@ -57,6 +57,43 @@ async fn offsets_of_sixty_four_queues_agree_with_apaches_admin_client() {
     }
     let idle = values(offsets.committed("never-commits", queues).await);
     assert_eq!(idle, [None; 64]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listed_offsets_tell_a_commit_of_zero_from_none_in_both_versions() {
+    compare_lists(&*pair().lock().await).await;
+    compare_lists(cluster_of_version_four()).await;
+}
+
+/// Reads a topic that is large enough for lists, with empty and filled queues, and commits of none, 0 and 1.
+async fn compare_lists(cluster: &Cluster) {
+    cluster.create_topic("listed", 96).expect("running brokers");
+    cluster.create_group("listers").expect("running brokers");
+    let client = client(cluster);
+    let offsets = client.offsets().timeout(BUDGET);
+    let queues = offsets.queues("listed").await.expect("the topic exists");
+    let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("the settings are valid");
+    send(&producer, &queues, |queue| queue.id() % 2).await;
+    cluster.wait_for_index().expect("running brokers");
+    let ends = Vec::from_iter(queues.iter().map(|queue| i64::from(queue.id() % 2)));
+    assert_eq!(values(offsets.latest(queues.clone()).await), ends);
+    assert_eq!(values(offsets.committed("listers", queues.clone()).await), vec![None; queues.len()]);
+
+    let commits = Vec::from_iter(queues.iter().map(|it| [None, Some(0), Some(1)][it.id() as usize % 3]));
+    let stored = queues.iter().zip(&commits).filter_map(|(queue, offset)| Some((queue.clone(), (*offset)?)));
+    values(offsets.commit("listers", stored).await);
+    assert_eq!(values(offsets.committed("listers", queues.clone()).await), commits);
+    let admin = client.admin().timeout(BUDGET);
+    let group = admin.describe_group("listers").await.expect("the group exists");
+    assert_eq!(Vec::from_iter(group.queues().map(|it| it.committed)), commits);
+    let later = ResetPoint::Time(far_future());
+    let outcomes = admin.reset_offsets("listers", "listed", later, &BrokerSelection::All).await;
+    let resets = outcomes.expect("a route").into_iter().flat_map(|it| it.result.expect("a running broker"));
+    assert_eq!(resets.map(|it| (it.from, it.to)).unzip(), (commits, ends.clone()));
+    assert_eq!(
+        values(offsets.committed("listers", queues).await),
+        Vec::from_iter(ends.into_iter().map(Some))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,11 +33,11 @@ fn queue_id(request: &Command) -> i64 {
 }
 
 /// A broker that responds after 5 ms with a hundred times the number of the queue, and never for the
-/// `stalled` queues.
+/// `stalled` queues or to a request for a list of offsets.
 fn broker(stalled: &'static [i64]) -> impl Fn(&Command, usize) -> Reply + Send + Sync {
-    move |request, _| match queue_id(request) {
-        id if stalled.contains(&id) => Reply::Silence,
-        id => Reply::Offset(5 * MS, 100 * id),
+    move |request, _| match request.require("queueId") {
+        Ok(id) if !stalled.contains(&id) => Reply::Offset(5 * MS, 100 * id),
+        _ => Reply::Silence,
     }
 }
 
@@ -345,5 +345,110 @@ async fn a_hundred_thousand_queues_of_a_frozen_broker_delay_no_other_queue() {
     for ((queue, result), requested) in results.into_iter().zip(queues) {
         assert_eq!(queue, requested);
         assert_eq!(result.ok(), (queue.broker() == "b").then(|| 100 * i64::from(queue.id())), "{queue}");
+    }
+}
+
+/// A route with 1,000 queues at the broker a (`a:1`).
+const LARGE_TOPIC: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
+    "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1000,"writeQueueNums":1000}]}"#;
+
+/// A broker 50 ms away, at which each queue ends at its number. It responds to a request for a list with `list`.
+fn distant_broker(list: Reply) -> impl Fn(&Command, usize) -> Reply + Send + Sync {
+    move |request, _| {
+        request.require("queueId").map_or_else(|_| list.clone(), |id| Reply::Offset(50 * MS, id))
+    }
+}
+
+/// A list of the first `queues` of `broker`, with the `fields` of each.
+fn table(broker: &str, queues: u32, fields: impl Fn(u32) -> String) -> &'static str {
+    let entry =
+        |id| format!(r#"{{"brokerName":"{broker}","queueId":{id},"topic":"orders"}}:{{{}}}"#, fields(id));
+    format!(r#"{{"offsetTable":{{{}}}}}"#, Vec::from_iter((0..queues).map(entry)).join(",")).leak()
+}
+
+async fn assert_ends_of_large_topic(offsets: &Offsets) {
+    let latest = offsets.latest((0..1000).map(|id| queue("a", id))).await.into_complete().unwrap();
+    assert!(latest.into_iter().map(|(_, offset)| offset).eq(0..1000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_serves_a_large_topic_and_the_queues_that_it_omits_are_read_singly() {
+    let list = table("a", 990, |id| format!(r#""minOffset":0,"maxOffset":{id},"lastUpdateTimestamp":0"#));
+    let network = Network::default();
+    network.name_server(LARGE_TOPIC);
+    let a = network.peer("a:1", distant_broker(Reply::Body(50 * MS, list)));
+    let (_client, offsets) = offsets(&network);
+    let began = Instant::now();
+    assert_ends_of_large_topic(&offsets).await;
+    assert!(began.elapsed() < 6 * 50 * MS && a.count(MAX_OFFSET) <= 18, "{:?}", began.elapsed());
+}
+
+#[cfg(feature = "rmq")]
+#[tokio::test(start_paused = true)]
+async fn without_a_list_the_timeout_of_a_command_restarts_as_long_as_the_broker_responds() {
+    for list in [answer(16, "no permission"), Reply::Silence] {
+        let network = Network::default();
+        network.name_server(LARGE_TOPIC);
+        let a = network.peer("a:1", distant_broker(list));
+        let (_client, offsets) = offsets(&network);
+        let offsets = rocketmq_client::cli_bridge::stepwise(offsets).timeout(SECOND);
+        assert_ends_of_large_topic(&offsets).await;
+        assert!(a.max_in_flight() <= 8);
+        a.freeze();
+        let began = Instant::now();
+        let results = offsets.latest((0..1000).map(|id| queue("a", id))).await;
+        assert!(results.iter().all(|(_, result)| result.is_err()) && began.elapsed() == SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_list_of_another_broker_at_the_same_address_is_ignored() {
+    let network = Network::default();
+    network.name_server(LARGE_TOPIC);
+    let list = table("other", 1000, |_| r#""minOffset":0,"maxOffset":7,"lastUpdateTimestamp":0"#.into());
+    network.peer("a:1", distant_broker(Reply::Body(50 * MS, list)));
+    let (_client, offsets) = offsets(&network);
+    assert_ends_of_large_topic(&offsets.timeout(60 * SECOND)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_of_zero_in_tiered_storage_is_not_taken_for_none() {
+    let commits = table("a", 100, |_| r#""brokerOffset":9,"consumerOffset":0"#.into());
+    let ranges = table("a", 100, |_| r#""minOffset":0,"maxOffset":9,"lastUpdateTimestamp":0"#.into());
+    let span = |id| {
+        let queue = format!(r#"{{"brokerName":"a","queueId":{id},"topic":"orders"}}"#);
+        format!(r#"{{"messageQueue":{queue},"minTimeStamp":1,"delayTime":1800000000000}}"#)
+    };
+    let spans = format!(r#"{{"consumeTimeSpanSet":[{}]}}"#, Vec::from_iter((0..100).map(span)).join(","));
+    let spans = &*spans.leak();
+    let network = Network::default();
+    network.name_server(LARGE_TOPIC);
+    let a = network.peer("a:1", move |request: &Command, _| match request.code().0 {
+        202 => Reply::Body(MS, ranges),
+        208 => Reply::Body(MS, commits),
+        303 => Reply::Body(MS, spans),
+        _ => Reply::Offset(5 * MS, 0),
+    });
+    let (_client, offsets) = offsets(&network);
+    let committed = offsets.committed("g", (0..100).map(|id| queue("a", id))).await.into_complete().unwrap();
+    assert!(committed.iter().all(|(_, offset)| *offset == Some(0)) && a.count(208) == 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn searches_and_commits_take_one_round_trip_for_every_four_queues() {
+    for count in [100, 1000] {
+        let network = Network::default();
+        network.name_server(LARGE_TOPIC);
+        network.peer("a:1", distant_broker(Reply::Silence));
+        let (_client, offsets) = offsets(&network);
+        let offsets = offsets.timeout(60 * SECOND);
+        let limit = (count / 4 + 2) * 50 * MS;
+        let began = Instant::now();
+        let found =
+            offsets.at_time(UNIX_EPOCH, TimeBoundary::Lower, (0..count).map(|id| queue("a", id))).await;
+        let searched = began.elapsed();
+        offsets.commit("g", found.into_complete().unwrap()).await.into_complete().unwrap();
+        let both = began.elapsed();
+        assert!(searched <= limit && both <= searched + limit, "{searched:?}, {both:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use allocation_counter::measure;
-use rocketmq_client::{Client, EmbeddedBroker, OffsetResults, TimeBoundary};
+use rocketmq_client::{Client, EmbeddedBroker, FaultSite, OffsetResults, TimeBoundary};
 use tokio::runtime::{Builder, Runtime};
 
 /// A request needs its record in the transport, and its boxed future. A read that can take several requests
@@ -14,6 +14,9 @@ fn a_read_allocates_only_for_its_request_and_its_future() {
     let other_threads = Runtime::new().unwrap();
     let broker = other_threads.block_on(EmbeddedBroker::start()).unwrap();
     broker.create_topic("orders", 512).unwrap();
+    // Without the lists of offsets, each queue has a request.
+    let refusals = ["code=202,answer=16:no", "code=208,answer=16:no"].map(|fault| fault.parse().unwrap());
+    broker.set_faults(FaultSite::EveryBroker, refusals).unwrap();
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let _entered = runtime.enter();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();

@@ -1,7 +1,7 @@
 //! Moving the offsets of a consumer group, with or without running members.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -99,9 +99,12 @@ impl Admin {
         let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.reset_targets(topic, to, brokers, deadline).await?;
-        Ok(self
-            .fan_out(targets, deadline, |broker| async move { Ok(reset.plan(&broker).await?.queues) })
-            .await)
+        let plan = |broker: BrokerCaller| async move {
+            let mut queues = reset.plan(&broker).await?.queues;
+            reset.search(&broker, &mut queues).await?;
+            Ok(queues)
+        };
+        Ok(self.fan_out(targets, deadline, plan).await)
     }
 
     /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running
@@ -180,6 +183,7 @@ pub(super) struct Reset {
 
 /// What a reset will do at one broker.
 struct Plan {
+    /// For a reset by time, each target is the queue's first offset until [`Reset::search`] has run.
     queues: Vec<QueueReset>,
     /// The queues of a compacted topic whose new offset is before the start of the broker's main log. The
     /// broker refuses to reset them, but accepts a commit.
@@ -206,7 +210,13 @@ impl Reset {
             self.move_one(broker, &queues).await.map_err(after_a_change)?;
             return Ok(queues);
         }
-        if matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.may_search_wrongly() {
+        let version = broker.version().await?;
+        // Such a broker normally responds with the results of its own search.
+        let is_left_to_broker = version.stores_resets() && !version.may_search_wrongly();
+        if !is_left_to_broker {
+            self.search(broker, &mut queues).await?;
+        }
+        if matches!(self.to, ResetPoint::Time(_)) && version.may_search_wrongly() {
             // The broker would apply the result of its own search, whereas the plan's offsets are corrected.
             self.move_each(broker, &queues).await.map_err(after_a_change)?;
             return Ok(queues);
@@ -218,13 +228,15 @@ impl Reset {
             !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
         // An old broker picks the message nearest to the time. This crate's members correct that themselves.
         // For other members, search 1 ms earlier so that they do not skip a message.
-        let is_nearest =
-            matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.lacks(Feature::EXACT_SEARCH);
+        let is_nearest = matches!(self.to, ResetPoint::Time(_)) && version.lacks(Feature::EXACT_SEARCH);
         let ids = members.member_ids();
         let is_corrected = is_nearest && (is_ignored || !ids.is_empty() && ids.iter().all(|id| is_ours(id)));
         let timestamp = self.timestamp() - i64::from(is_nearest && !is_corrected && self.timestamp() > 0);
         let request = RequestReset { group, topic, timestamp, only: None };
         let mut response = broker.call(&request).await?;
+        if is_left_to_broker && !covers(&response, &queues) {
+            self.search(broker, &mut queues).await.map_err(after_a_change)?;
+        }
         if response == ResetResponse::NoOffset {
             self.commit(broker, &queues).await?;
             response = broker.call(&request).await.map_err(after_a_change)?;
@@ -316,9 +328,7 @@ impl Reset {
         broker: &BrokerCaller,
         queues: Vec<QueueReset>,
     ) -> Result<Vec<QueueReset>, AdminError> {
-        let read =
-            |reset: &QueueReset| broker.committed(&self.group, &self.topic, reset.queue.id().cast_signed());
-        let committed = broker.try_all(queues.iter().map(read).collect()).await?;
+        let committed = self.committed(broker, queues.iter().map(|it| it.queue.id()).collect()).await?;
         let is_unmoved = |QueueReset { from, to, .. }: &QueueReset, committed: Option<i64>| {
             if *from > Some(*to) { committed >= *from } else { committed < Some(*to) }
         };
@@ -350,8 +360,38 @@ impl Reset {
         self.require_physical(broker, &ranges).await?;
         self.require_one_listener(broker).await?;
         let before_log = self.include_compacted(broker, &mut ranges).await?;
-        let plans = ranges.into_iter().map(|range| self.plan_queue(broker, range));
-        Ok(Plan { queues: broker.try_all(plans.collect()).await?, before_log })
+        let committed = self.committed(broker, ranges.iter().map(|it| it.queue.id()).collect()).await?;
+        let queues = ranges.into_iter().zip(committed).map(|(range, from)| self.plan_queue(range, from));
+        Ok(Plan { queues: queues.collect::<Result<_, _>>()?, before_log })
+    }
+
+    /// The committed offset of each of the queues with these `ids`.
+    async fn committed(&self, broker: &BrokerCaller, ids: Vec<u32>) -> Result<Vec<Option<i64>>, AdminError> {
+        let listed = if broker.is_static {
+            BTreeMap::new()
+        } else {
+            broker.listed_commits(&self.group, &self.topic, ids.len()).await
+        };
+        let listed = &listed;
+        let read = |id: i32| async move {
+            match listed.get(&id) {
+                Some(committed) => Ok(*committed),
+                None => broker.committed(&self.group, &self.topic, id).await,
+            }
+        };
+        broker.try_all(ids.into_iter().map(u32::cast_signed).map(read).collect()).await
+    }
+
+    /// For a reset by time, advances the target of each of `queues` to that time.
+    async fn search(&self, broker: &BrokerCaller, queues: &mut [QueueReset]) -> Result<(), AdminError> {
+        if !matches!(self.to, ResetPoint::Time(_)) {
+            return Ok(());
+        }
+        let search =
+            |it: &QueueReset| broker.first_from(&self.topic, it.queue.id().cast_signed(), self.timestamp());
+        let found = broker.try_all(queues.iter().map(search).collect()).await?;
+        queues.iter_mut().zip(found).for_each(|(reset, found)| reset.to = reset.to.max(found));
+        Ok(())
     }
 
     /// Brokers list and reset a static topic's physical queues, but commit in the topic's own.
@@ -425,14 +465,13 @@ impl Reset {
         Ok(expired)
     }
 
-    async fn plan_queue(
+    fn plan_queue(
         &self,
-        broker: &BrokerCaller,
         QueueRange { queue, offsets }: QueueRange,
+        from: Option<i64>,
     ) -> Result<QueueReset, AdminError> {
-        let queue_id = queue.id().cast_signed();
         let to = match self.to {
-            ResetPoint::Earliest => offsets.start,
+            ResetPoint::Earliest | ResetPoint::Time(_) => offsets.start,
             ResetPoint::Latest => offsets.end,
             ResetPoint::Offset { offset, .. } if (offsets.start..=offsets.end).contains(&offset) => offset,
             ResetPoint::Offset { offset, .. } => {
@@ -442,26 +481,32 @@ impl Reset {
                     "{queue} has the offsets {first} to {end}, and not {offset}"
                 )));
             }
-            ResetPoint::Time(_) => {
-                broker.first_from(&self.topic, queue_id, self.timestamp()).await?.max(offsets.start)
-            }
         };
-        Ok(QueueReset { from: broker.committed(&self.group, &self.topic, queue_id).await?, queue, to })
+        Ok(QueueReset { queue, from, to })
     }
 
-    /// Commits sequentially, because a broker can lose one of the first two commits of a group if they
-    /// overlap.
+    /// Commits one queue at a time until the broker has stored an offset, because it can lose one of the
+    /// first two commits of a group if they overlap.
     async fn commit(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
-        for reset in queues {
-            // An error with the status of success means that the broker has stored the reset itself.
-            if let Err(error) = self.commit_one(broker, reset).await
-                && !error.has_status(Code::SUCCESS)
-            {
-                return Err(after_a_change(error));
-            }
+        let mut commits =
+            queues.iter().map(|reset| self.offer(broker, reset)).collect::<Vec<_>>().into_iter();
+        for commit in &mut commits {
+            let is_stored = commit.await?;
             broker.renew();
+            if is_stored {
+                break;
+            }
         }
-        Ok(())
+        broker.try_all(commits.collect()).await.map(drop)
+    }
+
+    /// Commits an offset. Returns false if the broker ignores that, because it has stored the reset itself.
+    async fn offer(&self, broker: &BrokerCaller, reset: &QueueReset) -> Result<bool, AdminError> {
+        match self.commit_one(broker, reset).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.has_status(Code::SUCCESS) => Ok(false),
+            Err(error) => Err(after_a_change(error)),
+        }
     }
 
     /// Commits the offsets of a stopped group, even if an earlier reset is still pending.
@@ -509,6 +554,13 @@ impl Reset {
             }
         }
     }
+}
+
+/// Whether `response` has an offset for each of `queues`.
+fn covers(response: &ResetResponse, queues: &[QueueReset]) -> bool {
+    let ResetResponse::Accepted(offsets) = response else { return false };
+    let ids = BTreeSet::from_iter(offsets.iter().map(|it| it.queue.queue_id));
+    queues.iter().all(|reset| ids.contains(&reset.queue.id().cast_signed()))
 }
 
 /// Records that earlier requests may have reset some queues.

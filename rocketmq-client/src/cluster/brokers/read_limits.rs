@@ -63,6 +63,9 @@ impl Reader {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Exclusive {
     Read(MessageQueue),
+    /// A read of all queues of a topic. One at a time, so that such reads use only one permit if they get no
+    /// response.
+    Listing,
     /// Exclusive because an earlier commit could overwrite a later one.
     Commit(MessageQueue),
     /// A commit that may be the group's first to a topic. Queue 0 represents the topic. A broker that handles

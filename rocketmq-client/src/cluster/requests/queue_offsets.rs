@@ -123,7 +123,7 @@ impl<'a> QueueOffsets<'a> {
     /// Returns a copy for requests that Java's consumers do not make, and that a server may therefore ignore.
     /// Such a request gets half of the remaining time. A missing response does not mark the connection as
     /// dead, and is not awaited later.
-    fn optional(&self) -> Self {
+    pub(crate) fn optional(&self) -> Self {
         let mut options = may_stay_unanswered(self.options);
         options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);
         Self { options, on_late: None, ..*self }
@@ -399,7 +399,7 @@ impl<'a> QueueOffsets<'a> {
 
     /// Calls `operation`, and also returns the version in the response. Behind a proxy, that is the broker's
     /// version.
-    async fn call<O: Operation>(
+    pub(super) async fn call<O: Operation>(
         &self,
         operation: &O,
     ) -> Result<(O::Response, ServerVersion), OperationError> {

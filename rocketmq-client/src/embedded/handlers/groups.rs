@@ -137,7 +137,10 @@ pub(super) fn time_spans(broker: BrokerContext<'_>, request: &Command) -> Result
     let spans = (0..broker.topic_config(&topic)?.write_queues).map(|id| {
         let store = &broker.state.store;
         let queue = broker.queue(&topic, id);
-        let next = store.store_time(queue, broker.committed(&group, queue).unwrap_or(0));
+        // As at a real broker, a missing offset and the time of a missing message are -1.
+        let committed = broker.committed(&group, queue).unwrap_or(-1);
+        let next =
+            (committed < store.queue_len(queue)).then(|| store.store_time(queue, committed).unwrap_or(-1));
         TimeSpan {
             message_queue: broker.queue_name(queue),
             min_time_stamp: store.store_time(queue, 0).unwrap_or(-1),

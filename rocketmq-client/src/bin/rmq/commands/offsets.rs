@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use rocketmq_client::{MessageQueue, OffsetError, Offsets, OffsetsError, TimeBoundary, TopicBroker};
+use rocketmq_client::{
+    MessageQueue, OffsetError, Offsets, OffsetsError, TimeBoundary, TopicBroker, cli_bridge::stepwise,
+};
 use rocketmq_transport::Excerpt;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -45,7 +47,7 @@ pub(crate) async fn run(args: OffsetsArgs) -> Result<ExitCode, CommandError> {
     let began = Instant::now();
     let timeout = args.client.timeout();
     let client = client(&args.client.connect)?;
-    let offsets = client.offsets().timeout(timeout);
+    let offsets = stepwise(client.offsets()).timeout(timeout);
     let queues = offsets.queues(&args.topic).await.map_err(failure)?;
     // The lookup of the route is part of the timeout.
     let left = timeout.saturating_sub(began.elapsed());
