@@ -30,14 +30,15 @@ impl Admin {
     /// fresh [`describe_group`](Self::describe_group) call. The messages keep their id, topic, body and
     /// properties, and are delivered only to `group`. Running consumers normally do this themselves.
     ///
-    /// Each message is copied, and then the group's offset moves past it. The timeout applies to each
-    /// message. A move to POP has the requirements of [`ResendMode::Pop`](super::ResendMode::Pop).
+    /// Each message is copied, and the group's offset moves past it while the next one is copied. The timeout
+    /// applies to each message. A move to POP has the requirements of
+    /// [`ResendMode::Pop`](super::ResendMode::Pop).
     ///
     /// # Errors
     ///
     /// Fails without moving anything if the group name is invalid, or a broker has no known master. A broker
     /// whose outcome is an error may have moved some messages, and another `describe_group` call lists the
-    /// rest. Nothing is lost, but the message that failed may arrive twice. Brokers refuse a copy while an
+    /// rest. Nothing is lost, but the last two messages may arrive twice. Brokers refuse a copy while an
     /// ordered member holds a queue lock.
     ///
     /// # Cancel safety
@@ -109,30 +110,58 @@ pub(crate) enum Recovered {
 impl Recovery<'_> {
     async fn run(&self, broker: &BrokerCaller) -> Result<Recovered, AdminError> {
         let mut left = self.retries.offsets.clone();
+        let mut has_committed = false;
         while !left.is_empty() {
             let page = retry_page(broker, &self.retries.queue, left.start).await?;
             left = page.next_offset..left.end.min(page.offsets.end);
+            // The offset after the last message that was copied, while it is not committed.
+            let mut passed = None;
             for message in page.messages {
                 // A body that cannot be decompressed is copied as it is stored.
                 let message = message.or_else(|corrupt| corrupt.header().cloned().ok_or(corrupt));
-                let mut message = message.map_err(|corrupt| broker.unreadable(corrupt))?;
-                let offset = message.queue_offset();
-                if offset >= left.end {
-                    break;
-                }
-                if !self.is_foreign(broker, &message) {
-                    let topic = self.retries.pop_topic.as_deref();
-                    let topic = topic.unwrap_or_else(|| original_topic(&message, self.group));
-                    let topic = broker.admin.strip(topic).to_string();
-                    if self.popped_topics.is_some_and(|popped| !popped.contains(&*topic)) {
-                        return Ok(Recovered::UpTo(topic));
+                let message = match message {
+                    Ok(message) if message.queue_offset() >= left.end => break,
+                    Ok(message) => message,
+                    Err(corrupt) => {
+                        self.commit(broker, passed).await?;
+                        return Err(broker.unreadable(corrupt));
                     }
-                    message.set_topic(topic.into());
-                    self.copy(broker, message).await?;
+                };
+                let next = message.queue_offset() + 1;
+                let (committed, moved) =
+                    tokio::join!(self.commit(broker, passed), self.move_one(broker, message));
+                committed?;
+                if let stop @ Recovered::UpTo(_) = moved? {
+                    return Ok(stop);
                 }
-                self.commit(broker, offset + 1).await?;
+                passed = Some(next);
+                if !has_committed {
+                    // If the broker refuses commits, each run should repeat only one message.
+                    self.commit(broker, passed.take()).await?;
+                    has_committed = true;
+                }
                 broker.renew();
             }
+            self.commit(broker, passed).await?;
+            broker.renew();
+        }
+        Ok(Recovered::All)
+    }
+
+    async fn move_one(
+        &self,
+        broker: &BrokerCaller,
+        mut message: ReceivedMessage,
+    ) -> Result<Recovered, AdminError> {
+        if !self.is_foreign(broker, &message) {
+            let topic = self.retries.pop_topic.as_deref();
+            let topic = topic.unwrap_or_else(|| original_topic(&message, self.group));
+            let topic = broker.admin.strip(topic).to_string();
+            if self.popped_topics.is_some_and(|popped| !popped.contains(&*topic)) {
+                return Ok(Recovered::UpTo(topic));
+            }
+            message.set_topic(topic.into());
+            self.copy(broker, message).await?;
         }
         Ok(Recovered::All)
     }
@@ -171,7 +200,8 @@ impl Recovery<'_> {
         sent.await.map_err(|error| broker.failure(error))
     }
 
-    async fn commit(&self, broker: &BrokerCaller, offset: i64) -> Result<(), AdminError> {
+    async fn commit(&self, broker: &BrokerCaller, offset: Option<i64>) -> Result<(), AdminError> {
+        let Some(offset) = offset else { return Ok(()) };
         let queue = &self.retries.queue;
         let commit = CommitOffset {
             group: self.group.into(),

@@ -6,16 +6,17 @@
 //! to the original topic is not an option, since it would reach every group.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     time::Duration,
 };
 
 use rocketmq_transport::RequestDeadline;
+use tokio::time::Instant;
 
 use super::{
     error::AdminError,
     handle::Admin,
-    outcome::{BrokerCaller, BrokerOutcome, Target},
+    outcome::{BrokerCaller, BrokerOutcome, MAX_READS, Target},
 };
 use crate::{
     cluster::requests::{
@@ -30,6 +31,7 @@ use crate::{
         retry::original_topic,
     },
     protocol::consume::send_back::SendBack,
+    runtime::futures::join_all,
 };
 
 /// The retry topic through which dead letters are resent. It must match the group's kind of consumer: brokers
@@ -178,9 +180,13 @@ async fn resend(
     let mut resent = ResentLetters { letters: Vec::new(), has_checked_retry_queues };
     // The messages of a batch may be one record, which a send-back copies whole.
     let mut records = BTreeMap::new();
-    for (letter, request) in own.into_iter().zip(&requests) {
+    let mut elsewhere = VecDeque::new();
+    for (index, (&letter, request)) in own.iter().zip(&requests).enumerate() {
+        if elsewhere.is_empty() {
+            elsewhere = are_elsewhere(&broker, &own[index..]).await;
+        }
         let is_unsafe =
-            safeties[&*request.group] == SendBackSafety::Unsafe || is_elsewhere(&broker, letter).await;
+            elsewhere.pop_front() == Some(true) || safeties[&*request.group] == SendBackSafety::Unsafe;
         let result = match records.entry(request.log_offset) {
             _ if is_unsafe => send_copy(&broker, group, letter, mode).await,
             Entry::Occupied(record) => Result::clone(record.get()),
@@ -229,14 +235,31 @@ async fn safety(broker: &BrokerCaller, group: &str) -> Result<SendBackSafety, Ad
     Ok(queues.safety(topic.map(|topic| i32::try_from(topic.read_queues).unwrap_or(i32::MAX))))
 }
 
-/// Whether the broker shows that `letter` is not at its position in the log, as when it comes from tiered
-/// storage. If the broker cannot be queried, a send-back is still the better choice: it loses nothing, since
-/// the letter stays.
-async fn is_elsewhere(broker: &BrokerCaller, letter: &ReceivedMessage) -> bool {
+/// For the first few `letters`, whether the broker shows that they are not at their positions in the log, as
+/// when they come from tiered storage. If the broker cannot be queried, a send-back is still the better
+/// choice: it loses nothing, since the letter stays.
+async fn are_elsewhere(broker: &BrokerCaller, letters: &[&ReceivedMessage]) -> VecDeque<bool> {
+    if broker.deadline().is_expired(Instant::now()) {
+        // An earlier letter has timed out, so nothing more is sent.
+        return VecDeque::new();
+    }
     let client = &broker.admin.client;
-    let namespace = client.routes.namespace();
-    let shown = is_at_its_position(&client.transport, &broker.peer, letter, namespace, broker.options());
-    letter.storage() == Storage::OwnRecord && matches!(shown.await, Ok(false))
+    let options = broker.pipelined().options();
+    let mut checks = Vec::new();
+    for &letter in letters.iter().take(MAX_READS) {
+        checks.push(async move {
+            if letter.storage() != Storage::OwnRecord {
+                return Ok(true);
+            }
+            is_at_its_position(&client.transport, &broker.peer, letter, client.routes.namespace(), options)
+                .await
+        });
+    }
+    let shown = join_all(checks).await;
+    if !shown.iter().any(|shown| matches!(shown, Err(OperationError::Transport(_)))) {
+        broker.renew();
+    }
+    shown.iter().map(|shown| matches!(shown, Ok(false))).collect()
 }
 
 async fn send_copy(
