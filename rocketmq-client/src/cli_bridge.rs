@@ -10,6 +10,12 @@ pub mod wrap;
 pub use std::sync::MutexGuard;
 use std::time::Duration;
 
+pub use crate::admin::{
+    find_messages::messages_by_key_in_large_steps,
+    groups::has_group,
+    read_ahead::ReadAhead,
+    scan::{is_filtered_exactly, scan},
+};
 pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
 pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{

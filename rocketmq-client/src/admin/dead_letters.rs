@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    iter,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -12,11 +13,15 @@ use super::{
     find_messages::FoundMessages,
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
+    read_ahead::ReadAhead,
 };
-use crate::message::{
-    queue::{DEAD_LETTER_PREFIX, MessageQueue},
-    received::{CorruptMessage, ReceivedMessage},
-    retry::original_topic,
+use crate::{
+    message::{
+        queue::{DEAD_LETTER_PREFIX, MessageQueue},
+        received::{CorruptMessage, ReceivedMessage},
+        retry::original_topic,
+    },
+    runtime::futures::boxed,
 };
 
 /// Selects the dead letters that [`Admin::dead_letters`] returns. Times refer to when a message entered the
@@ -93,8 +98,10 @@ impl DeadLetterFilter {
     ) -> Result<(), AdminError> {
         let mut offset = self.first_offset(broker, queue).await?;
         let mut end = i64::MAX;
+        let read = |_, offset| boxed(async move { broker.pipelined().page(queue, offset).await });
+        let mut pages = ReadAhead::new(iter::once(offset..end).collect(), read);
         while offset < end && !found.is_truncated {
-            let page = broker.page(queue, offset).await?;
+            let page = pages.page(0, offset).await?;
             broker.renew();
             (offset, end) = (page.next_offset, end.min(page.offsets.end));
             for letter in page.messages {

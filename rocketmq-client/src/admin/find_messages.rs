@@ -106,7 +106,9 @@ impl Admin {
         }
         let query = self.key_query(topic, id, KeyKind::Unique, deadline);
         Ok(self
-            .fan_out(brokers.iter().map(Target::from).collect(), deadline, |broker| search(broker, &query))
+            .fan_out(brokers.iter().map(Target::from).collect(), deadline, |broker| {
+                search(broker, &query, Steps::Safe)
+            })
             .await)
     }
 
@@ -131,10 +133,19 @@ impl Admin {
         topic: &str,
         key: &str,
     ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
+        self.find_key(topic, key, Steps::Safe).await
+    }
+
+    async fn find_key(
+        &self,
+        topic: &str,
+        key: &str,
+        steps: Steps,
+    ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.targets_of_topic(topic, deadline).await?;
         let query = self.key_query(topic, key, KeyKind::Unspecified, deadline);
-        Ok(self.fan_out(targets, deadline, |broker| search(broker, &query)).await)
+        Ok(self.fan_out(targets, deadline, |broker| search(broker, &query, steps)).await)
     }
 
     /// Returns the message with `id` from the named `broker`. This works even if the broker has moved since
@@ -176,6 +187,26 @@ impl Admin {
     }
 }
 
+/// Like [`Admin::messages_by_key`], but expects older matches to be no larger than the latest ones. If they
+/// exceed a frame, the connection closes, so the client must have no other requests in flight.
+#[cfg(feature = "cli")]
+pub async fn messages_by_key_in_large_steps(
+    admin: &Admin,
+    topic: &str,
+    key: &str,
+) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
+    admin.find_key(topic, key, Steps::Estimated).await
+}
+
+/// How a query that was truncated asks for more.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Steps {
+    /// For as many as are certain to fit into a frame.
+    Safe,
+    /// First for as many as fit at the size of those found.
+    Estimated,
+}
+
 /// Whether `address` belongs to `broker`. Replicas count too: a replica may have been the master, and log
 /// offsets are the same on both.
 fn announces(broker: &TopicBroker, address: SocketAddr) -> bool {
@@ -192,7 +223,7 @@ async fn view(broker: BrokerCaller, topic: &str, id: OffsetMessageId) -> Result<
     Ok(select(&broker, body, |message| message.offset_message_id() == id))
 }
 
-async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages, AdminError> {
+async fn search(broker: BrokerCaller, query: &KeyQuery, steps: Steps) -> Result<FoundMessages, AdminError> {
     let topic = broker.admin.qualify(&query.topic);
     // The index only stores a hash of the topic and key, so filter out collisions.
     let is_wanted = |message: &ReceivedMessage| {
@@ -230,6 +261,17 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
     };
     let first = first.await.map_err(|failure| AdminError::Broker(Box::new(failure)))?;
     let (mut found, mut bytes) = first.unwrap_or_default();
+    if steps == Steps::Estimated && found.is_truncated {
+        let record_bytes = bytes.div_ceil(asked.into()).max(1);
+        let estimate =
+            u8::try_from(frame.saturating_sub(MAX_RECORD_BYTES) / record_bytes).unwrap_or(limit).min(limit);
+        // No retry, since the same response would close the next connection too.
+        if estimate > asked
+            && let Ok(Some(more)) = ask(estimate)(broker.peer.clone()).await
+        {
+            (asked, (found, bytes)) = (estimate, more);
+        }
+    }
     while found.is_truncated && asked < limit && fitting(bytes) > 0 {
         asked = asked.saturating_add(fitting(bytes)).min(limit);
         // On failure, return the messages found so far as a truncated result.

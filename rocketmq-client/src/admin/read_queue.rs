@@ -57,6 +57,12 @@ impl Admin {
     ///
     /// Cancel safe.
     pub async fn read_queue(&self, queue: &MessageQueue, offset: i64) -> Result<QueuePage, AdminError> {
+        let page = self.master_of(queue).await?.page(queue, offset).await;
+        page.inspect_err(|_| self.client.routes.request_refresh(queue.shared_topic()))
+    }
+
+    /// The master of `queue`, with a timeout that includes the lookup.
+    pub(super) async fn master_of(&self, queue: &MessageQueue) -> Result<BrokerCaller, AdminError> {
         validate::existing_topic(queue.topic()).map_err(AdminError::InvalidTopic)?;
         let routes = &self.client.routes;
         let deadline = RequestDeadline::after(self.timeout);
@@ -76,8 +82,7 @@ impl Admin {
         }
         let peer =
             routes.master(&topic, &name).ok_or_else(|| AdminError::NoMaster(format!("broker {name}")))?;
-        let broker = BrokerCaller::new(self, &name, peer, deadline);
-        broker.page(queue, offset).await.inspect_err(|_| routes.request_refresh(&topic))
+        Ok(BrokerCaller::new(self, &name, peer, deadline))
     }
 }
 
@@ -101,7 +106,34 @@ impl BrokerCaller {
         queue: &MessageQueue,
         offset: i64,
     ) -> Result<QueuePage, AdminError> {
-        let pulled = match self.call(&self.page_request(group, queue, offset)).await {
+        Ok(self.pull(queue, &self.page_request(group, queue, offset)).await?.0)
+    }
+
+    /// Reads as the tools group, and lets the broker filter by `tag`. The page's `offsets` begin after any
+    /// messages that are missing for another reason than the filter.
+    #[cfg(feature = "cli")]
+    pub(super) async fn page_with_tag(
+        &self,
+        queue: &MessageQueue,
+        offset: i64,
+        tag: &str,
+    ) -> Result<QueuePage, AdminError> {
+        let request =
+            PullRequest { subscription: tag.into(), ..self.page_request(TOOLS_GROUP, queue, offset) };
+        let (mut page, status) = self.pull(queue, &request).await?;
+        if page.messages.is_empty() && status != PullStatus::NoneMatches {
+            page.offsets.start = page.offsets.start.max(page.next_offset);
+        }
+        Ok(page)
+    }
+
+    async fn pull(
+        &self,
+        queue: &MessageQueue,
+        request: &PullRequest<'_>,
+    ) -> Result<(QueuePage, PullStatus), AdminError> {
+        let offset = request.queue_offset;
+        let pulled = match self.call(request).await {
             Err(error)
                 if error.has_status(code::NO_PERMISSION) && queue.topic().starts_with(DEAD_LETTER_PREFIX) =>
             {
@@ -128,7 +160,7 @@ impl BrokerCaller {
             }
             page.next_offset = next_offset;
         }
-        Ok(page)
+        Ok((page, status))
     }
 
     fn page_request<'a>(
@@ -190,7 +222,7 @@ impl QueuePage {
 }
 
 /// Brokers return no more by default (`maxTransferCountOnMessageInMemory`).
-const PAGE_RECORDS: i32 = 32;
+pub(super) const PAGE_RECORDS: i32 = 32;
 /// One broker's result is cut off once its bodies reach this total size.
 pub(super) const MAX_BYTES: usize = 64 << 20;
 

@@ -39,6 +39,28 @@ async fn messages_and_dead_letters_agree_with_mqadmin_of_version_four() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reading_ahead_and_filtering_at_the_broker_lose_no_message() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        cluster.create_topic("scanned", 1).expect("a running broker");
+        // The tags `Aa` and `BB` have the same hash, and a pull scans 800 messages. Large bodies end pages early.
+        let message = |number: usize| {
+            let tag = match number {
+                3 | 1_900 => "Aa",
+                5 => "BB",
+                _ => "other",
+            };
+            Message::new("scanned", "x".repeat(if number % 17 == 0 { 100_000 } else { 1 })).with_tag(tag)
+        };
+        send(&client(cluster), (0..2_000).map(message)).await;
+        cluster.wait_for_index().expect("a running broker");
+        let mut all = objects(cluster, "message read -t scanned");
+        assert!(all.iter().map(|it| it["queue_offset"].as_u64()).eq((0..2_000).map(Some)));
+        all.retain(|it| it["properties"]["TAGS"] == "Aa");
+        assert_eq!((all.len(), objects(cluster, "message read -t scanned --tag Aa")), (2, all));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pop_consumer_in_a_namespace_receives_its_dead_letters_again() {
     let cluster = cluster_for_consumers();
     cluster.create_topic("shop%revived", 1).unwrap();

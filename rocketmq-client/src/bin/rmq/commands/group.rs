@@ -13,7 +13,9 @@ use std::{
     process::ExitCode,
 };
 
-use rocketmq_client::{Admin, AdminError, BrokerSelection, GroupChange, GroupOptions, GroupQueue};
+use rocketmq_client::{
+    Admin, AdminError, BrokerSelection, GroupChange, GroupOptions, GroupQueue, cli_bridge::has_group,
+};
 use rocketmq_transport::Excerpt;
 use serde::Serialize;
 use serde_json::json;
@@ -103,9 +105,9 @@ async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
 
 /// Fails if any of `brokers` has the group `name`.
 async fn require_new(admin: &Admin, name: &str, brokers: &BrokerSelection) -> Result<(), CommandError> {
-    let listings = admin.groups(brokers).await?;
+    let listings = has_group(admin, name, brokers).await?;
     require_plan(&listings)?;
-    let lacking = successes(&listings).filter(|(_, groups)| groups.iter().all(|group| group.name != name));
+    let lacking = successes(&listings).filter(|(_, exists)| !**exists);
     let lacking = Vec::from_iter(lacking.map(|(broker, _)| Excerpt::name(broker).to_string()));
     if lacking.len() == listings.len() {
         return Ok(());

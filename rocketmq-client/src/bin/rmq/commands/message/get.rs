@@ -1,6 +1,9 @@
 //! `rmq message get`.
 
-use rocketmq_client::{Admin, BrokerOutcome, FoundMessages, MessageQueue, OffsetMessageId};
+use rocketmq_client::{
+    Admin, BrokerOutcome, FoundMessages, MessageQueue, OffsetMessageId,
+    cli_bridge::messages_by_key_in_large_steps,
+};
 use rocketmq_transport::{ErrorChain, Excerpt};
 
 use super::{
@@ -19,7 +22,9 @@ use crate::{
 pub(super) async fn run(args: &GetMessageArgs) -> Result<(), CommandError> {
     let admin = admin(&args.client)?;
     let outcomes = match args {
-        GetMessageArgs { topic, key: Some(key), .. } => admin.messages_by_key(topic, key).await?,
+        GetMessageArgs { topic, key: Some(key), .. } => {
+            messages_by_key_in_large_steps(&admin, topic, key).await?
+        }
         GetMessageArgs { topic, id: Some(id), broker: None, .. } => admin.messages_by_id(topic, id).await?,
         GetMessageArgs { topic, id: Some(id), broker: Some(broker), .. } => {
             let id =

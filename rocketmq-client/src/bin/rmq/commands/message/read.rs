@@ -11,8 +11,9 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use rocketmq_client::{
-    Admin, AdminError, MessageQueue, OffsetError, Offsets, ReceivedMessage, TimeBoundary,
-    cli_bridge::copies::ORIGINAL_ID,
+    Admin, AdminError, BrokerOutcome, MessageQueue, OffsetError, Offsets, ReceivedMessage, TimeBoundary,
+    TopicSettings,
+    cli_bridge::{ReadAhead, copies::ORIGINAL_ID, is_filtered_exactly, scan, stepwise},
 };
 use rocketmq_transport::{ErrorChain, Excerpt};
 use tokio::time::sleep;
@@ -31,11 +32,19 @@ use crate::{
 
 pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
     let client = client(&args.client.connect)?;
+    let admin = &client.admin().timeout(args.client.timeout());
+    let period = Period::new(args.period)?;
+    // The end of the period shows only in a message, which a filter could withhold.
+    let filter = match args.tag.as_deref().filter(|_| period.until.is_none()) {
+        Some(tag) => is_filtered_exactly(admin, &args.topic, tag).await.then_some(tag),
+        None => None,
+    };
     let mut reader = Reader {
         args,
-        period: Period::new(args.period)?,
-        admin: client.admin().timeout(args.client.timeout()),
-        offsets: client.offsets().timeout(args.client.timeout()),
+        period,
+        filter,
+        admin,
+        offsets: stepwise(client.offsets()).timeout(args.client.timeout()),
         remaining: args.count.map_or(u64::MAX, NonZeroU64::get),
         is_complete: true,
         is_static: false,
@@ -45,9 +54,13 @@ pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
         interrupts()?.run_until_cancelled(reader.follow()).await.unwrap_or(Ok(()))?;
     } else {
         let queues = reader.queues().await?;
-        for (queue, range) in reader.ranges(queues).await {
-            if let Some(Stop { offset, reason }) = reader.read(&queue, range).await? {
-                reader.left_out(format!("all from {}", place(&queue, offset)), reason);
+        let ranges = reader.ranges(queues).await;
+        let mut pages = scan(admin, &ranges, filter);
+        for (index, (queue, range)) in ranges.iter().enumerate() {
+            if let Some(Stop { offset, reason }) =
+                reader.read(&mut pages, index, queue, range.clone()).await?
+            {
+                reader.left_out(format!("all from {}", place(queue, offset)), reason);
             }
         }
     }
@@ -59,7 +72,9 @@ pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
 struct Reader<'a> {
     args: &'a ReadMessagesArgs,
     period: Period,
-    admin: Admin,
+    /// The tag by which the brokers filter.
+    filter: Option<&'a str>,
+    admin: &'a Admin,
     offsets: Offsets,
     /// The number of messages that may still be printed.
     remaining: u64,
@@ -92,12 +107,7 @@ impl Reader<'_> {
         let mut positions = BTreeMap::from_iter(ranges.into_iter().map(start));
         let mut failing = BTreeSet::new();
         loop {
-            for (queue, end) in self.offsets.latest(Vec::from_iter(positions.keys().cloned())).await {
-                let position = positions.get_mut(&queue).expect("it was asked for");
-                let failure = match end {
-                    Ok(end) => self.read_new(&queue, position, end).await?,
-                    Err(error) => Some(error.to_string()),
-                };
+            for (queue, failure) in self.read_new(&mut positions).await? {
                 match failure {
                     Some(reason) if failing.insert(queue.clone()) => {
                         stderr::print(&format!("warning: retrying {}: {reason}", queue_name(&queue)));
@@ -122,24 +132,37 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads from `position` to `end`, advancing `position`. Returns the reason if it stopped early.
+    /// Reads each queue to its end, and advances its position. Returns the queues, each with the reason if it
+    /// stopped early.
     async fn read_new(
         &mut self,
-        queue: &MessageQueue,
-        position: &mut i64,
-        end: i64,
-    ) -> Result<Option<String>, CommandError> {
-        // --offset may name a message that is yet to come.
-        if end < *position && Some(*position) != self.args.offset {
-            stderr::print(&format!(
-                "warning: {} has become shorter, and is read from its start",
-                queue_name(queue)
-            ));
-            *position = 0;
+        positions: &mut BTreeMap<MessageQueue, i64>,
+    ) -> Result<Vec<(MessageQueue, Option<String>)>, CommandError> {
+        let mut outcomes = Vec::new();
+        let mut ranges = Vec::new();
+        for (queue, end) in self.offsets.latest(Vec::from_iter(positions.keys().cloned())).await {
+            let position = positions[&queue];
+            match end {
+                // --offset may name a message that is yet to come.
+                Ok(end) if end < position && Some(position) != self.args.offset => {
+                    stderr::print(&format!(
+                        "warning: {} has become shorter, and is read from its start",
+                        queue_name(&queue)
+                    ));
+                    ranges.push((queue, 0..end));
+                }
+                Ok(end) => ranges.push((queue, position..end)),
+                Err(error) => outcomes.push((queue, Some(error.to_string()))),
+            }
         }
-        let stop = self.read(queue, *position..end).await?;
-        *position = stop.as_ref().map_or(end.max(*position), |stop| stop.offset);
-        Ok(stop.map(|stop| stop.reason))
+        let mut pages = scan(self.admin, &ranges, self.filter);
+        for (index, (queue, range)) in ranges.iter().enumerate() {
+            let stop = self.read(&mut pages, index, queue, range.clone()).await?;
+            positions
+                .insert(queue.clone(), stop.as_ref().map_or(range.end.max(range.start), |stop| stop.offset));
+            outcomes.push((queue.clone(), stop.map(|stop| stop.reason)));
+        }
+        Ok(outcomes)
     }
 
     fn is_selected(&self, queue: &MessageQueue) -> bool {
@@ -181,9 +204,13 @@ impl Reader<'_> {
             }
         };
         let (starts, ends) = tokio::join!(starts, self.offsets.latest(queues.clone()));
+        let expired = starts.iter().filter(|(_, start)| start.is_ok_and(|start| *start > 0)).count();
+        // For a few queues, a search in each takes less time than this question.
+        let is_log_only = expired > MAX_SEARCHES && self.is_log_only().await;
         let range = async |queue, start: Result<&i64, &OffsetError>, end: Result<&i64, &OffsetError>| {
             let (&start, &end) = (start.map_err(ToString::to_string)?, end.map_err(ToString::to_string)?);
-            let start = self.start(queue, start, end).await.map_err(|error| error.to_string())?;
+            let start =
+                self.start(queue, start, end, is_log_only).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(start..end)
         };
         let searches =
@@ -199,14 +226,28 @@ impl Reader<'_> {
         ranges
     }
 
+    /// Whether the topic is known to have no messages before the first offsets that its brokers report.
+    async fn is_log_only(&self) -> bool {
+        let is_ordinary =
+            |it: &BrokerOutcome<TopicSettings>| it.result.as_ref().is_ok_and(|it| !it.is_compacted);
+        !self.is_static
+            && self.admin.topic_settings(&self.args.topic).await.is_ok_and(|all| all.iter().all(is_ordinary))
+    }
+
     /// Where to start in `queue`. The broker has reported `found` as the first offset of the period.
-    async fn start(&self, queue: &MessageQueue, found: i64, end: i64) -> Result<i64, AdminError> {
+    async fn start(
+        &self,
+        queue: &MessageQueue,
+        found: i64,
+        end: i64,
+        is_log_only: bool,
+    ) -> Result<i64, AdminError> {
         let ReadMessagesArgs { offset, last, .. } = *self.args;
         if let Some(offset) = offset {
             return Ok(offset);
         }
         let wanted = last.map_or(0, |last| end.saturating_sub(last.into()).max(0));
-        if wanted >= found || self.period.from.is_some() || self.is_from_end() {
+        if wanted >= found || is_log_only || self.period.from.is_some() || self.is_from_end() {
             return Ok(wanted.max(found));
         }
         // A compacted topic keeps messages before the start of the broker's main log. Only a read shows them.
@@ -219,13 +260,16 @@ impl Reader<'_> {
         *follow && self.period.from.is_none() && offset.is_none() && last.is_none()
     }
 
+    /// Prints the `range` of `queue`, which has this `index` in `pages`.
     async fn read(
         &mut self,
+        pages: &mut ReadAhead<'_>,
+        index: usize,
         queue: &MessageQueue,
         mut range: Range<i64>,
     ) -> Result<Option<Stop>, CommandError> {
         while !range.is_empty() && self.remaining > 0 {
-            let page = match self.admin.read_queue(queue, range.start).await {
+            let page = match pages.page(index, range.start).await {
                 Ok(page) if page.next_offset > range.start => page,
                 failed => {
                     let reason = failed.map_or_else(
@@ -235,7 +279,8 @@ impl Reader<'_> {
                     return Ok(Some(Stop { offset: range.start, reason }));
                 }
             };
-            if page.messages.is_empty() && self.is_deleted(queue, range.start).await {
+            let is_filtered_out = self.filter.is_some() && range.start >= page.offsets.start;
+            if page.messages.is_empty() && !is_filtered_out && self.is_deleted(queue, range.start).await {
                 let gap = format!("{} to {}", place(queue, range.start), page.next_offset - 1);
                 self.left_out(gap, "the broker has deleted these messages");
             }
@@ -300,4 +345,4 @@ impl Reader<'_> {
 
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// How many queues are searched for their oldest message at the same time.
-const MAX_SEARCHES: usize = 16;
+const MAX_SEARCHES: usize = 8;
