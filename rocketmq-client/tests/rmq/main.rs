@@ -21,6 +21,8 @@ mod in_flight;
 #[cfg(target_os = "linux")]
 mod input_limits;
 mod interrupt;
+#[cfg(target_os = "linux")]
+mod lockstep;
 mod log;
 mod message;
 mod name_servers;
@@ -37,6 +39,8 @@ mod released;
 mod report;
 mod request;
 mod restore;
+#[cfg(target_os = "linux")]
+mod round_trips;
 mod saved_files;
 mod stranded;
 mod stub_broker;
