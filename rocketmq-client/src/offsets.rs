@@ -61,9 +61,9 @@ use crate::{
 /// for up to 30 s (5 s at a proxy).
 ///
 /// For more than 32 queues of a topic at one broker, [`earliest`](Self::earliest), [`latest`](Self::latest)
-/// and [`committed`](Self::committed) also ask the broker for a list of all their offsets, which counts as one
-/// read. They then take a few round trips, however many queues there are. Static topics, proxies, and brokers
-/// that refuse the list need one request per queue, as do the other methods.
+/// and [`committed`](Self::committed) also ask the broker for a list of all their offsets, which counts as
+/// one read. They then take a few round trips, however many queues there are. Static topics, proxies, and
+/// brokers that refuse the list need one request per queue, as do the other methods.
 ///
 /// # Examples
 ///

@@ -39,8 +39,8 @@ pub struct ReadAhead<'a> {
     guessed: Place,
     /// How many offsets the last two whole pages have spanned.
     lengths: [i64; 2],
-    /// How many pages may be requested beyond the reader's. It grows with each page that the reader takes, and
-    /// shrinks with each that was useless.
+    /// How many pages may be requested beyond the reader's. It grows with each page that the reader takes,
+    /// and shrinks with each that was useless.
     depth: usize,
 }
 

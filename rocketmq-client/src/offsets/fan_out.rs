@@ -3,9 +3,9 @@
 //! Workers take each broker's queues one at a time. A slow read stops counting against the concurrency, and
 //! queues that got no response in an earlier call are read last, so that no queue starves the others.
 //!
-//! If a call has many queues of a topic at a broker, it also asks for a list of all their offsets. The workers
-//! do not wait for that list, so nothing is lost if it fails. It only takes the queues that they have not
-//! begun.
+//! If a call has many queues of a topic at a broker, it also asks for a list of all their offsets. The
+//! workers do not wait for that list, so nothing is lost if it fails. It only takes the queues that they have
+//! not begun.
 //!
 //! A broker that handles a group's first two commits to a topic concurrently keeps only one. The first commit
 //! for each topic and broker is therefore sent alone.

@@ -94,7 +94,8 @@ impl QueueReader {
     /// The deadline for a queue that begins now, or `None` if it is too late for that. `restarted` is when
     /// the timeout last restarted, if it has.
     ///
-    /// A call that is limited by silence has no overall deadline: it continues as long as the broker responds.
+    /// A call that is limited by silence has no overall deadline: it continues as long as the broker
+    /// responds.
     pub(super) fn deadline(&self, restarted: Option<Instant>) -> Option<RequestDeadline> {
         let deadline = RequestDeadline::from(restarted.unwrap_or(self.since), self.limit.time());
         (self.limit == TimeLimit::Silence || !deadline.is_expired(Instant::now())).then_some(deadline)

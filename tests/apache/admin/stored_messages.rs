@@ -42,7 +42,8 @@ async fn messages_and_dead_letters_agree_with_mqadmin_of_version_four() {
 async fn reading_ahead_and_filtering_at_the_broker_lose_no_message() {
     for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
         cluster.create_topic("scanned", 1).expect("a running broker");
-        // The tags `Aa` and `BB` have the same hash, and a pull scans 800 messages. Large bodies end pages early.
+        // The tags `Aa` and `BB` have the same hash, and a pull scans 800 messages. Large bodies end pages
+        // early.
         let message = |number: usize| {
             let tag = match number {
                 3 | 1_900 => "Aa",

@@ -352,7 +352,8 @@ async fn a_hundred_thousand_queues_of_a_frozen_broker_delay_no_other_queue() {
 const LARGE_TOPIC: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1000,"writeQueueNums":1000}]}"#;
 
-/// A broker 50 ms away, at which each queue ends at its number. It responds to a request for a list with `list`.
+/// A broker 50 ms away, at which each queue ends at its number. It responds to a request for a list with
+/// `list`.
 fn distant_broker(list: Reply) -> impl Fn(&Command, usize) -> Reply + Send + Sync {
     move |request, _| {
         request.require("queueId").map_or_else(|_| list.clone(), |id| Reply::Offset(50 * MS, id))

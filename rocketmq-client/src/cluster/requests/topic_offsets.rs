@@ -85,8 +85,8 @@ impl QueueOffsets<'_> {
                 _ => {}
             }
         }
-        // The broker also misses a first message that has moved to tiered storage. So a miss counts only for a
-        // group that is new to the topic, and after a query for the oldest queue has confirmed it.
+        // The broker also misses a first message that has moved to tiered storage. So a miss counts only for
+        // a group that is new to the topic, and after a query for the oldest queue has confirmed it.
         if !has_commits
             && meanings.values().all(Option::is_none)
             && let Some(&(_, queue_id)) = missed.iter().min()
