@@ -39,7 +39,9 @@ async fn the_faulty_one_of_two_brokers_is_named_at_version_five() {
 /// A broker that takes itself for a replica gives the `refusal` of a full disk at version 4, and of a busy
 /// broker at version 5.
 async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
-    let brokers = ["broker-a", "broker-b"].map(BrokerSpec::new).into();
+    // The answer to a transaction check would be recorded like the rollback that the test waits for.
+    let never_checking = |name| BrokerSpec::new(name).with("transactionCheckInterval", "3600000");
+    let brokers = ["broker-a", "broker-b"].map(never_checking).into();
     let mut cluster = start(ClusterSpec { version: version.to_owned(), brokers, ..ClusterSpec::default() });
     cluster.create_topic("orders", 2).expect("running brokers");
     // The first sends of a new broker are slow.
@@ -52,7 +54,8 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     assert_first(&log_of_sends(&cluster).await, "broker_not_replicating", status);
     assert_no_send_succeeds_without_a_replica(&cluster).await;
     let line = "produce -t orders --queue broker-b:0 --count 3";
-    assert_prints(&cluster, line, 1, &["the master has the message", "0 of 3 messages stored"]).await;
+    let stopped = ["the master has the message", "0 of 1 messages stored", "2 more messages were not sent"];
+    assert_prints(&cluster, line, 1, &stopped).await;
     let unreplicated = format!("3 of them not replicated ({status})");
     assert_prints(&cluster, &format!("{line} --accept-not-durable"), 0, &[&unreplicated]).await;
     assert_prints(&cluster, "doctor -t orders", 1, &["no-replica", "findings: 1"]).await;
