@@ -140,8 +140,7 @@ impl Shutdown {
 }
 
 /// Closes `members` and waits until `deadline` for their operations in progress. Then waits for
-/// `commits` and for the transaction checks that have begun meanwhile, as long as that leaves time to
-/// unregister, and stops the operations that are left.
+/// `commits`, as long as that leaves time to unregister, and stops the operations that are left.
 pub(super) async fn drain(
     members: &[ClientMember],
     commits: impl Future<Output = ()>,
@@ -149,17 +148,13 @@ pub(super) async fn drain(
 ) -> ShutdownReport {
     members.iter().for_each(ClientMember::close);
     let in_progress = in_progress(members);
-    let drained = async || {
+    let drained = async {
         for member in members {
             member.drained().await;
         }
     };
-    if until(deadline.at(), drained()).await.is_some() {
-        let transactions = async {
-            commits.await;
-            drained().await;
-        };
-        until(deadline.at().map(|at| at - reserve(deadline.budget())), transactions).await;
+    if until(deadline.at(), drained).await.is_some() {
+        until(deadline.at().map(|at| at - reserve(deadline.budget())), commits).await;
         members.iter().for_each(ClientMember::stop);
         return ShutdownReport { finished: in_progress, ..ShutdownReport::default() };
     }

@@ -217,8 +217,8 @@ impl ProducerBuilder {
     /// The function receives the key and the topic's writable queues, and returns an index into that list.
     /// The list is never empty and is sorted as in Java: by broker name and then by queue id, unless the
     /// topic has a fixed queue order. It includes the queues of an absent broker during the
-    /// [`key_hold`](Self::key_hold). For a static topic, the list contains all queue ids, and the broker names
-    /// are meaningless.
+    /// [`key_hold`](Self::key_hold). For a static topic, the list contains all queue ids, and the broker
+    /// names are meaningless.
     ///
     /// The function can be called several times for a message, or once for a batch. It should not block, and
     /// should return the same index for the same arguments. It is not called for a message without a key, or
@@ -291,8 +291,8 @@ impl ProducerBuilder {
     ///
     /// To receive checks, the producer stays registered with all brokers of its topics, however long it is
     /// idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has
-    /// run, and the last 1,024 other topics that it sent to. During a shutdown, the function is called until
-    /// the producer unregisters.
+    /// run, and the last 1,024 other topics that it sent to. The function is also called while a shutdown
+    /// waits, and is cancelled when that wait ends.
     ///
     /// Each check runs in its own task, limited by the transport's
     /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out,

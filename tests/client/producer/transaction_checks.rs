@@ -196,13 +196,14 @@ async fn checks_about_ended_transactions_are_answered_without_a_checker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_during_a_shutdown_is_answered_without_a_warning() {
+async fn a_check_during_a_shutdown_is_no_warning_and_does_not_prolong_it() {
     let (log, proxy) = (LogSink::install(), Proxy::default());
     let producer = slow_checker(&proxy).await;
     proxy.check("before", 0, b"apples").await;
     sleep(SECOND).await;
-    tokio::join!(producer.shutdown(60 * SECOND), proxy.check("during", 0, b"apples"));
-    assert_eq!(lock(&proxy.answers).len(), 2);
+    let began = Instant::now();
+    let (report, ()) = tokio::join!(producer.shutdown(60 * SECOND), proxy.check("during", 0, b"apples"));
+    assert_eq!((began.elapsed().as_secs(), report.unfinished, lock(&proxy.answers).len()), (19, 0, 1));
     assert!(log.lines().iter().all(|line| line.level != tracing::Level::WARN), "{:?}", log.lines());
 }
 
@@ -380,12 +381,12 @@ async fn the_checker_answers_for_other_producers_while_a_shutdown_waits_for_comm
     transaction.commit().await.unwrap();
     let checks = async {
         for id in ["other", &own] {
-            sleep(5 * SECOND).await;
+            sleep(25 * SECOND).await;
             proxy.check(id, 0, b"apples").await;
         }
     };
     let (report, ()) = tokio::join!(producer.shutdown(60 * SECOND), checks);
-    assert_eq!(*lock(&proxy.answers), [(own, COMMIT), ("other".to_owned(), COMMIT)]);
+    assert_eq!(*lock(&proxy.answers), [("other".to_owned(), COMMIT), (own, COMMIT)]);
     assert_eq!((report.unconfirmed_commits, report.unregistered), (0, 1));
 }
 

@@ -207,9 +207,14 @@ impl TransactionCheckers {
             return Ok(());
         };
         message.strip_namespace(checker.routes.namespace());
-        // A shutdown waits for the decision.
-        let _in_progress = checker.member.begin();
-        let decision = match check(message.clone()).await {
+        // A shutdown waits only for the checks that began before it, since new ones may never stop coming.
+        let _in_progress = Some(checker.member.begin()).filter(|_| !checker.member.is_closed());
+        let state = tokio::select! {
+            biased;
+            state = check(message.clone()) => state,
+            () = checker.member.stopped() => TransactionState::Unknown,
+        };
+        let decision = match state {
             TransactionState::Commit => EndTransaction::COMMIT,
             TransactionState::Rollback => EndTransaction::ROLLBACK,
             TransactionState::Unknown => return Ok(()),
