@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::support::{
     group_brokers::{END_TRANSACTION, text},
     group_network::logged,
-    network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, Scripted, TWO_BROKERS, message},
+    network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message},
     values::SECOND,
 };
 
@@ -259,6 +259,27 @@ async fn a_send_that_could_not_be_retried_probes_only_without_another_broker() {
         healthy.cut();
         // This send may have to find out that the other broker is gone.
         sleep(SECOND).await;
+        drop(producer.send(message()).await);
+        for _ in 0..4 {
+            assert_eq!(producer.send(message()).await.unwrap().broker(), "a");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_could_not_be_retried_probes_if_the_other_broker_refuses() {
+    let settings: [fn(ProducerBuilder) -> _; 2] =
+        [|it| it.duplicates(Duplicates::Forbid), |it| it.attempts(1)];
+    for settings in settings {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        let (_, status) = broker(&network, MS, 11);
+        network.always("b:1", answer(14, "the disk is full"));
+        let producer = settings(network.producer()).build().unwrap();
+        producer.send(keyed()).await.unwrap_err();
+        status.store(0, Relaxed);
+        sleep(60 * SECOND).await;
+        // With one attempt, this send only finds out that the other broker refuses.
         drop(producer.send(message()).await);
         for _ in 0..4 {
             assert_eq!(producer.send(message()).await.unwrap().broker(), "a");

@@ -181,10 +181,11 @@ impl<'s> Routing<'s> {
                 && (health.of(index) != Health::Unreachable || rival.health == Health::Unreachable)
         };
         if spec.needs_durability() && !spec.may_repeat() {
-            // A failed probe would fail this send, so any other reachable broker is better.
+            // A failed probe would fail this send, so any other broker that accepts messages is better.
             let is_durable = |index: usize| !latencies[index].durability.is_lacking() && is_candidate(index);
             let durable = tried.pick_among(route, *turn, &health, is_durable);
-            if durable.as_ref().is_some_and(|pick| pick.health != Health::Unreachable) {
+            if durable.as_ref().is_some_and(|pick| pick.health < Health::Degraded && pick.ready_at.is_none())
+            {
                 return durable;
             }
         }
