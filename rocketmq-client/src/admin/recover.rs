@@ -3,7 +3,7 @@
 //! The client sends each copy itself. After a send-back, the broker would deliver a POP retry under the name
 //! of its retry topic.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline};
 
@@ -57,7 +57,7 @@ impl Admin {
         let brokers = BrokerSelection::Named(retries.iter().map(|it| it.queue.broker().to_owned()).collect());
         let recover = |broker: BrokerCaller| async move {
             for retries in retries.iter().filter(|it| *it.queue.broker() == *broker.name) {
-                Recovery { group, retries, is_shared: false, popped_topics: None }.run(&broker).await?;
+                Recovery { group, retries, is_shared: false, is_received: &|_| true }.run(&broker).await?;
             }
             Ok(())
         };
@@ -96,14 +96,15 @@ pub(crate) struct Recovery<'a> {
     pub(crate) retries: &'a StrandedRetries,
     /// Whether the members of another group are known to use this retry topic of POP.
     pub(crate) is_shared: bool,
-    /// The topics whose retries may be moved to POP, without the namespace. `None` means all.
-    pub(crate) popped_topics: Option<&'a BTreeSet<Arc<str>>>,
+    /// Whether the group's consumers would receive a copy of a retry. The move stops at one that they would
+    /// not.
+    pub(crate) is_received: &'a (dyn Fn(&ReceivedMessage) -> bool + Sync),
 }
 
 /// How far a [`Recovery`] has come.
 pub(crate) enum Recovered {
     All,
-    /// It has stopped at a retry of this topic, which is not among the popped topics.
+    /// It has stopped at a retry of this topic, which the consumers would not receive.
     UpTo(String),
 }
 
@@ -157,10 +158,10 @@ impl Recovery<'_> {
             let topic = self.retries.pop_topic.as_deref();
             let topic = topic.unwrap_or_else(|| original_topic(&message, self.group));
             let topic = broker.admin.strip(topic).to_string();
-            if self.popped_topics.is_some_and(|popped| !popped.contains(&*topic)) {
+            message.set_topic(topic.as_str().into());
+            if !(self.is_received)(&message) {
                 return Ok(Recovered::UpTo(topic));
             }
-            message.set_topic(topic.into());
             self.copy(broker, message).await?;
         }
         Ok(Recovered::All)

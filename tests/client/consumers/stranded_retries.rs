@@ -1,6 +1,6 @@
 //! Messages in a retry topic that only another kind of consumer reads.
 
-use rocketmq_client::{Client, MessageQueue};
+use rocketmq_client::{Client, MessageFilter, MessageQueue};
 use rocketmq_tests::any_consumer::AnyConsumer;
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::{sleep, timeout};
@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::{
     group_brokers::MAX_OFFSET,
     group_network::{Cluster, Fault, GROUP, member},
-    network::SEND,
+    network::{self, SEND},
     values::{MINUTE, SECOND},
 };
 
@@ -109,6 +109,33 @@ async fn pop_moves_no_retry_of_a_topic_that_it_does_not_receive() {
     let cluster = cluster_with(OF_MEMBERS, Some(7));
     cluster.brokers().log[7].origin = "refunds".into();
     assert_eq!(outcome(&cluster, POP, None).await, warned(1, "3"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pop_moves_no_retry_that_its_filter_may_reject() {
+    let builds: [Build; 2] = [
+        |client| {
+            AnyConsumer::Pop(client.pop_consumer(GROUP, "orders").filter("paid".into()).build().unwrap())
+        },
+        |client| {
+            let filter = MessageFilter::Sql("size > 2".into());
+            AnyConsumer::Pop(client.pop_consumer(GROUP, "orders").filter(filter).build().unwrap())
+        },
+    ];
+    for build in builds {
+        assert_eq!(outcome(&cluster_with(OF_MEMBERS, Some(7)), build, None).await, warned(1, "3"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_consumer_that_the_broker_refuses_moves_nothing() {
+    let cluster = cluster_with(OF_MEMBERS, Some(7));
+    let host = cluster.host();
+    host.fail(network::POP, Fault::Refuse(1, "pop message is forbidden because timerWheelEnable is false"));
+    let consumer = POP(&host.client().build().unwrap());
+    consumer.receive_and_ack().await.unwrap_err();
+    sleep(3 * MINUTE).await;
+    assert_eq!(cluster.brokers().log.len(), 10);
 }
 
 #[tokio::test(start_paused = true)]

@@ -22,7 +22,10 @@ use crate::{
     cluster::requests::{optional::optional_call, queue_offsets::QueueOffsets},
     compatibility::Feature,
     error::operation::OperationError,
-    message::queue::{MessageQueue, RETRY_PREFIX},
+    message::{
+        queue::{MessageQueue, RETRY_PREFIX},
+        received::ReceivedMessage,
+    },
     offsets::readable_queues,
     protocol::{
         code,
@@ -37,10 +40,16 @@ use crate::{
 };
 
 /// The retry topic that a consumer reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum OwnRetries<'a> {
-    Group { member_id: &'a str },
-    Pop,
+    Group {
+        member_id: &'a str,
+    },
+    /// `obstacle` tells what keeps the consumer from receiving. It takes no retries meanwhile, since brokers
+    /// may be refusing it for good.
+    Pop {
+        obstacle: &'a (dyn Fn() -> Option<String> + Sync),
+    },
     None,
 }
 
@@ -103,7 +112,7 @@ impl Watch<'_> {
             if !matches!(self.own, OwnRetries::Group { .. }) {
                 add(&format!("{RETRY_PREFIX}{}", self.group), None);
             }
-            if self.own != OwnRetries::Pop {
+            if !matches!(self.own, OwnRetries::Pop { .. }) {
                 for flag in [RetryFlag::RetryV1, RetryFlag::RetryV2] {
                     add(&flag.topic_name(&self.group, &namespace.qualify(topic)), Some(flag));
                 }
@@ -211,10 +220,14 @@ impl Watch<'_> {
             return verdict;
         }
         let Unread { source, master, retries, .. } = &unread;
-        // A retry of another topic would be out of reach of the members that it may be waiting for.
-        let popped = client.registration.subscriptions.popped_topics(&self.store.group);
-        let popped_topics = source.pop.is_none().then_some(&popped);
-        let recovery = Recovery { group: &self.group, retries, is_shared, popped_topics };
+        // POP would pass over a retry that its filter rejects, and one of another topic would be out of reach
+        // of the members that it may be waiting for.
+        let (subscriptions, namespace) = (&client.registration.subscriptions, client.routes.namespace());
+        let is_received = |retry: &ReceivedMessage| {
+            source.pop.is_some()
+                || subscriptions.pops(&self.store.group, retry.topic(), retry.tag(), namespace)
+        };
+        let recovery = Recovery { group: &self.group, retries, is_shared, is_received: &is_received };
         match self.admin().recover_queue(recovery, master).await {
             Ok(Recovered::All) => {
                 tracing::info!(
@@ -224,7 +237,8 @@ impl Watch<'_> {
                 Verdict::Moved
             }
             Ok(Recovered::UpTo(topic)) => Verdict::Stranded(format!(
-                "the next retry is of {}, for which this client has no unordered POP consumer",
+                "the next retry is of {}, and this client has no unordered POP consumer that is certain to \
+                 receive it",
                 Excerpt::name(&topic)
             )),
             Err(error) => Verdict::Stranded(error.to_string()),
@@ -268,7 +282,10 @@ impl Watch<'_> {
         let client = &self.store.client;
         let id = match self.own {
             OwnRetries::Group { member_id } => member_id,
-            OwnRetries::Pop => client.registration.client_id(),
+            OwnRetries::Pop { obstacle } => match obstacle() {
+                Some(reason) => return Err(Verdict::Delayed(reason)),
+                None => client.registration.client_id(),
+            },
             OwnRetries::None => return Err(Verdict::Stranded("this consumer reads no retry topic".into())),
         };
         // A consumer registers only at the brokers of its topics, which need not include this one.

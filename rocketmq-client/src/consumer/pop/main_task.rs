@@ -17,6 +17,7 @@ use crate::{
     consumer::{
         offsets::stranded::{self, OwnRetries},
         route_watcher::RouteWatcher,
+        status::snapshot::ConsumerState,
     },
     core::registration::subscriptions::Subscription,
     offsets::Offsets,
@@ -35,8 +36,11 @@ pub(super) async fn receive_from_all(
     // The shutdown of the client waits until the messages are returned.
     let _finishing = poller.tasks.finishing_token();
     let mut sources = JoinSet::new();
+    let obstacle =
+        || Some(poller.monitor.consumer.status(ConsumerState::NotStarted).errors().next()?.to_string());
     // Brokers serve no retry topic to an ordered request.
-    let own_retries = if order == DeliveryOrder::Any { OwnRetries::Pop } else { OwnRetries::None };
+    let own_retries =
+        if order == DeliveryOrder::Any { OwnRetries::Pop { obstacle: &obstacle } } else { OwnRetries::None };
     let receive = async {
         poller
             .closing

@@ -19,7 +19,7 @@ use crate::{
     observe::load::SharedLoad,
     protocol::{
         admin::{reading::Reading, running_info::RunningInfo},
-        heartbeat::{ConsumerData, SubscriptionData},
+        heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
     runtime::{
@@ -166,12 +166,18 @@ impl Subscriptions {
         self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
     }
 
-    /// The topics that open, unordered POP consumers of `group` receive.
-    pub(crate) fn popped_topics(&self, group: &str) -> BTreeSet<Arc<str>> {
-        let pops = |it: &&Arc<Subscription>| {
-            *it.group == *group && it.sharing == Sharing::PerMessage && !it.is_closed.load(Relaxed)
-        };
-        self.0.borrow().iter().filter(pops).map(|subscription| subscription.topic.clone()).collect()
+    /// Whether an open, unordered POP consumer of `group` is certain to receive a message of `topic` with
+    /// `tag`. Only brokers can evaluate SQL.
+    pub(crate) fn pops(&self, group: &str, topic: &str, tag: Option<&str>, namespace: &Namespace) -> bool {
+        self.0.borrow().iter().any(|it| {
+            let (language, tags) = filter_meaning(it.expression_type, &it.expression);
+            *it.group == *group
+                && it.sharing == Sharing::PerMessage
+                && !it.is_closed.load(Relaxed)
+                && namespace.qualify(&it.topic) == namespace.qualify(topic)
+                && language == "TAG"
+                && (tags.is_empty() || tag.is_some_and(|tag| tags.contains(tag)))
+        })
     }
 
     /// Passes new offsets on to the consumers of their group and topic.
