@@ -232,9 +232,7 @@ impl Sending<'_> {
             let after_last = request[count - 1] + 1;
             self.tried.fetch_max(after_last, Relaxed);
             let placed = &self.messages[first];
-            // Version 4 stores an empty body, but version 5 does so only within a batch.
-            let needs_batch = placed.is_copy && placed.message.body().is_empty() && first >= alone_until;
-            if count == 1 && !needs_batch {
+            if count == 1 {
                 let outcome = boxed(self.send_alone(placed)).await;
                 if outcome.is_ok() && placed.message.keys().is_empty() {
                     self.keys_optional.lock().insert(Arc::clone(placed.queue.shared_broker()));
@@ -290,6 +288,10 @@ impl Sending<'_> {
         };
         if !is_copy {
             return send(message, MessageKind::Single).await;
+        }
+        if message.body().is_empty() {
+            // Version 4 stores an empty body, but version 5 fails on a request without one.
+            return send(&message.clone().with_body(EMPTY_ZLIB.into()), MessageKind::ZlibCopy).await;
         }
         let mut refusal = None;
         if message.body().len() <= self.producer.settings.max_message_size {
@@ -348,3 +350,5 @@ fn scaled(bytes: usize, time: Duration, period: Duration) -> usize {
 const MIN_BYTES_PER_SECOND: usize = 32 << 10;
 /// The factor by which a round may exceed the one before it.
 const MAX_GROWTH: usize = 8;
+/// An empty body in the zlib format.
+const EMPTY_ZLIB: &[u8] = &[0x78, 0x9c, 0x03, 0, 0, 0, 0, 0x01];

@@ -51,8 +51,10 @@ async fn restore(topic: &str, body: &str, count: usize) -> (Option<i32>, String)
 #[tokio::test]
 async fn messages_without_keys_are_not_restored_to_a_compacted_topic() {
     cluster_for_consumers().create_compacted_topic("rmq-keyless", 1).expect("a running broker");
-    let (code, text) = restore("rmq-keyless", "body", 10).await;
-    assert!(code == Some(1) && text.contains("key is missing"), "{text}");
+    for body in ["body", ""] {
+        let (code, text) = restore("rmq-keyless", body, 10).await;
+        assert!(code == Some(1) && text.contains("key is missing"), "{text}");
+    }
 }
 
 #[tokio::test]
@@ -60,6 +62,12 @@ async fn an_empty_body_of_version_four_is_restored() {
     cluster_for_consumers().create_topic("rmq-empty", 1).expect("a running broker");
     let (code, text) = restore("rmq-empty", "", 2).await;
     assert!(code == Some(0) && text.contains("2 of 2"), "{text}");
+    let namesrv = cluster_for_consumers().namesrv();
+    let (_, text) = rmq::words(&format!(
+        "consume -t rmq-empty -g rmq-empty --count 2 --idle-timeout 1m --output json -n {namesrv}"
+    ))
+    .await;
+    assert_eq!(text.matches(r#""body":"""#).count(), 2, "{text}");
 }
 
 /// Only POP delivers by priority.
