@@ -360,9 +360,9 @@ impl PullConsumer {
 
     /// Commits offsets now, and returns a result for each queue in the commit.
     ///
-    /// A queue is included if its offset has changed, or if its broker was unreachable at some point since
-    /// the last commit. The consumer also does this periodically in the background. A queue has no result
-    /// until its start offset is known.
+    /// A queue is included if its offset has changed, or if its broker is in the route and was unreachable at
+    /// some point since the last commit. The consumer also does this periodically in the background. A queue
+    /// has no result until its start offset is known.
     ///
     /// After a [`seek`](Self::seek), this starts the consumer if necessary, and waits for the new position to
     /// be looked up. A queue fails with [`OffsetError::CommitWithheld`](crate::OffsetError::CommitWithheld)

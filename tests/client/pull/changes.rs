@@ -166,6 +166,26 @@ async fn offsets_that_the_broker_has_lost_are_committed_again_at_the_interval_an
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_broker_fails_only_commits_that_have_something_to_store_there() {
+    for is_drained in [true, false] {
+        let network = Network::default();
+        let (_, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, TWO_BROKERS));
+        serve(&network, "a:1", &Store::with(0, &[(0, 0), (1, 0)]));
+        let removed = serve(&network, "b:1", &Store::with(2, &[(0, 0)]));
+        let consumer = of_all_queues(&network);
+        receive(&consumer).await.ack();
+        let mut last = Some(receive(&consumer).await);
+        last.take_if(|_| is_drained).into_iter().for_each(|message| message.ack());
+        consumer.commit().await.into_complete().unwrap();
+        routes.set(Reply::Body(Duration::ZERO, ONE_BROKER));
+        removed.freeze();
+        sleep(300 * SECOND).await;
+        last.into_iter().for_each(|message| message.ack());
+        assert_eq!(consumer.commit().await.into_complete().is_ok(), is_drained);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_counts_exactly_the_offsets_of_a_silent_broker_as_uncommitted() {
     let network = network(TWO_BROKERS);
     let [_, silent] = ["a:1", "b:1"].map(|address| serve(&network, address, &Store::with(5, &[(0, 0)])));

@@ -192,8 +192,13 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     let mut withheld = fetcher.queues(|queue| {
         lacks_position(queue) || (is_forfeited(queue) && queue.is_committed() == Some(false))
     });
+    // A broker may have been removed for good, and then every recommit would fail.
+    let routes = &fetcher.client.routes;
+    let mut left_out = fetcher.queues(|queue| queue.offset().is_some_and(|offset| queue.stored.had(offset)));
+    left_out
+        .retain(|queue| routes.master(queue.name.topic(), routes.current(&queue.name).broker()).is_none());
     // A lookup may end at this moment, and its queue must not get two results.
-    let is_included = |queue: &QueueState| withheld.iter().all(|it| it.id != queue.id);
+    let is_included = |queue: &QueueState| withheld.iter().chain(&left_out).all(|it| it.id != queue.id);
     let commit = Commit::begin(fetcher, is_included, Scope::Changed);
     withheld.extend(commit.postponed.iter().cloned());
     let results = commit.send(fetcher).await;

@@ -64,6 +64,8 @@ use crate::consumer::{
 pub(crate) struct StoredOffset {
     /// The offset that the broker currently stores, if known.
     confirmed: Option<i64>,
+    /// The last confirmed offset, until another one is sent or seen. An outage or a recommit keeps it.
+    settled: Option<i64>,
     /// The last offset that the broker reported or confirmed. Until there is one, it is the queue's start
     /// offset, which the broker may never have stored.
     last_known: Option<i64>,
@@ -170,6 +172,7 @@ impl StoredOffset {
     pub(crate) fn send(&mut self, offset: i64) {
         self.in_flight = Some(SentCommit { offset, is_overtaken: false });
         self.confirmed = None;
+        self.settled.take_if(|settled| *settled != offset);
         self.recommit = Recommit::Allowed;
     }
 
@@ -231,7 +234,7 @@ impl StoredOffset {
         self.read(start.offset);
         if !start.is_stored {
             // The group has no offset yet, so a commit is due.
-            self.confirmed = None;
+            (self.confirmed, self.settled) = (None, None);
         }
         if start.is_provisional {
             self.block = Some(CommitBlock::Provisional);
@@ -248,7 +251,7 @@ impl StoredOffset {
     /// Records that a reset to `offset` was applied. The broker or the operator's tool may also have stored
     /// that offset.
     pub(super) fn followed(&mut self, offset: i64) {
-        self.confirmed = None;
+        (self.confirmed, self.settled) = (None, None);
         self.unconfirmed = Some(offset);
         self.highest.include(offset);
         self.end_provisional();
@@ -283,7 +286,7 @@ impl StoredOffset {
 impl StoredOffset {
     /// Records that the broker reported `offset`.
     pub(crate) fn read(&mut self, offset: i64) {
-        self.confirmed = Some(offset);
+        (self.confirmed, self.settled) = (Some(offset), Some(offset));
         self.expect(offset);
         self.unconfirmed = None;
         if offset == 0 && self.recommit == Recommit::Forbidden {
@@ -303,6 +306,7 @@ impl StoredOffset {
     /// Records that `offset` was seen at the broker, without changing whether a commit is due.
     pub(crate) fn expect(&mut self, offset: i64) {
         self.last_known = Some(offset);
+        self.settled.take_if(|settled| *settled != offset);
         self.highest.include(offset);
     }
 
@@ -362,6 +366,11 @@ impl StoredOffset {
     /// Whether `offset` is the confirmed offset.
     pub(crate) fn has(&self, offset: i64) -> bool {
         self.confirmed == Some(offset)
+    }
+
+    /// Whether a commit of `offset` is due only because the broker may have lost what it had confirmed.
+    pub(crate) fn had(&self, offset: i64) -> bool {
+        self.settled == Some(offset) && !self.has(offset)
     }
 
     pub(crate) const fn is_recommit_due(&self) -> bool {
