@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::support::{
     embedded::receive,
-    network::{Network, ONE_BROKER, Reply, STORED, message},
+    network::{Network, ONE_BROKER, Reply, STORED, answer, message},
 };
 
 #[tokio::test]
@@ -85,6 +85,21 @@ async fn traces_that_cannot_be_sent_delay_no_send_and_are_counted() {
     let lines = log.with_message("message traces were dropped");
     let dropped: u32 = lines.iter().map(|line| line.fields["dropped"].parse::<u32>().unwrap()).sum();
     assert_eq!(dropped, 3_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_warning_about_dropped_traces_has_the_error() {
+    let (log, network) = (LogSink::install(), Network::default());
+    network.name_server(ONE_BROKER);
+    network.peer("a:1", |request, _| match request.field("b").as_deref() {
+        Some("traces") => answer(16, "no permission to access Topic:traces"),
+        _ => STORED,
+    });
+    let producer = network.producer().trace_topic("traces").build().unwrap();
+    producer.send(message()).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    let lines = log.with_message("message traces were dropped");
+    assert!(lines[0].fields["error"].contains("no permission to access Topic:traces"), "{lines:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::Transport;
+use rocketmq_transport::{Excerpt, Transport};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -54,6 +54,8 @@ pub(crate) struct MessageTrace {
     /// Notified when enough records are queued to fill a message.
     is_full: Notify,
     dropped: AtomicU64,
+    /// Why the latest records were not sent, until that is logged.
+    error: Mutex<Option<String>>,
     /// Held while records are sent.
     sending: tokio::sync::Mutex<()>,
 }
@@ -77,6 +79,7 @@ impl MessageTrace {
             arrived: Notify::new(),
             is_full: Notify::new(),
             dropped: AtomicU64::new(0),
+            error: Mutex::default(),
             sending: tokio::sync::Mutex::default(),
         }
     }
@@ -148,7 +151,8 @@ impl MessageTrace {
                 let rest = waiting.split_off(count_of_next(&waiting));
                 let records = mem::replace(&mut waiting, rest);
                 let count = records.len() as u64;
-                if !self.send(records).await {
+                if let Err(error) = self.send(records).await {
+                    *self.error.lock() = Some(error);
                     return false;
                 }
                 self.dropped.fetch_sub(count, Relaxed);
@@ -161,29 +165,31 @@ impl MessageTrace {
     fn log_dropped(&self) -> bool {
         let dropped = self.dropped.swap(0, Relaxed);
         if dropped > 0 {
+            let error = self.error.lock().take();
             tracing::warn!(
                 event = "traces_dropped",
                 dropped,
                 topic = &*self.topic,
+                error = error.map(tracing::field::display),
                 "message traces were dropped"
             );
         }
         dropped > 0
     }
 
-    /// Sends `records` in one message. Returns whether a broker has stored it.
-    async fn send(&self, records: Vec<TraceRecord>) -> bool {
+    /// Sends `records` in one message. The error is the text of the last failure.
+    async fn send(&self, records: Vec<TraceRecord>) -> Result<(), String> {
         let body: String = records.iter().map(|record| record.text.as_str()).collect();
         let keys: BTreeSet<_> = records.into_iter().flat_map(|record| record.keys).collect();
         let message = Message::new(Arc::clone(&self.topic), body).with_keys(keys);
         let deadline = TimeLimit::Silence.begin();
-        if message.check(usize::MAX).is_err() {
-            return false;
-        }
+        message.check(usize::MAX).map_err(|error| error.to_string())?;
         let properties =
             message.encode_properties(&self.keys.next(Instant::now())).unwrap_or_default() + WAIT_FOR_STORE;
+        let mut failure = String::new();
         for _ in 0..MAX_ATTEMPTS {
-            let Ok(route) = self.routes.publish(&self.topic, deadline).await else { return false };
+            let route = self.routes.publish(&self.topic, deadline).await;
+            let route = route.map_err(|error| error.into_route_error(&self.topic).to_string())?;
             let (index, queue_id) = route.at(route.take_turn());
             let broker = &route.brokers()[index];
             let born = unix_time();
@@ -204,16 +210,14 @@ impl MessageTrace {
             let body = message.body().clone();
             let options = TimeLimit::Silence.apply(deadline.into());
             match operation::call(&self.transport, &broker.master, &request, body, options).await {
-                Ok(_) => return true,
-                Err(error) => {
-                    tracing::debug!(%error, broker = &**broker.name(), "message traces were not sent")
-                }
+                Ok(_) => return Ok(()),
+                Err(error) => failure = format!("{}: {error}", Excerpt::name(broker.name())),
             }
             if deadline.is_expired(Instant::now()) {
                 break;
             }
         }
-        false
+        Err(failure)
     }
 }
 
