@@ -37,7 +37,8 @@ use crate::{
 /// The retry topic through which dead letters are resent. It must match the group's kind of consumer: brokers
 /// cannot detect the kind, and a copy in the wrong retry topic is not delivered.
 ///
-/// Pull consumers, broadcasting members and ordered POP consumers read no retry topic.
+/// Pull consumers, broadcasting members and ordered POP consumers read no retry topic. Apache's gRPC clients
+/// get no copy either: it keeps its count of attempts, so the proxy makes it a dead letter again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ResendMode {

@@ -46,7 +46,7 @@ pub(super) fn is_forbidden(error: &OperationError) -> bool {
 }
 
 /// Checks permissions with requests that require them but have no effect. With a group, the user must be
-/// allowed to read; otherwise, to send.
+/// allowed to read; otherwise, to send. No such request tells `SUB` from `GET`.
 pub(super) async fn check(
     probe: &Probe,
     list: &mut Checklist,
@@ -57,7 +57,7 @@ pub(super) async fn check(
     let group = probe.group();
     if let Some(group) = &group {
         let members = probe.call(peer, &ConsumerGroup { group: group.into() }).await;
-        record(list, "use the group", members.err());
+        record(list, "list the group's members, which needs SUB or GET", members.err());
     }
     let Some(topic) = probe.topic() else { return };
     let topic = topic.into();
@@ -70,7 +70,7 @@ pub(super) async fn check(
             end: 1,
             key_kind: KeyKind::Unspecified,
         };
-        record(list, "read the topic", probe.call(peer, &query).await.err());
+        record(list, "search the topic, which needs SUB or GET", probe.call(peer, &query).await.err());
     } else if version.release().is_some() && !version.lacks(Feature::RECALL) {
         // A recall requires the send permission. After that check, the broker rejects it for its invalid
         // handle (`RecallMessageProcessor`).
@@ -139,6 +139,6 @@ fn record(list: &mut Checklist, action: &str, error: Option<OperationError>) {
 }
 
 const GRANT: &str = "A producer needs PUB for the topic; a consumer (--group) needs SUB for the topic and the group. Grant it \
-                     with mqadmin updateAcl, or in plain_acl.yml before version 5.3.";
+                     with mqadmin updateAcl, which replaces the actions on a resource, or in plain_acl.yml before version 5.3.";
 /// Tells the readers of a broker's log who has asked.
 const NAME: &str = "rmq-doctor";

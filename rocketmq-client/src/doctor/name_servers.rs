@@ -204,8 +204,8 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
     let remedy = "Unless the broker is being drained, restore the permission with `rmq topic create --topic \
                   TOPIC --broker BROKER --update --permission read-write`, adding --queues if the topic has \
-                  none there. Permissions can also be removed by brokerPermission, by mqadmin \
-                  wipeWritePerm, or when a replica acts as master.";
+                  none there. After mqadmin wipeWritePerm, run `mqadmin addWritePerm -b` with the broker's name instead. \
+                  Permissions can also be removed by brokerPermission, or when a replica acts as master.";
     for (broker, queues) in distinct {
         // These commands show no plan, so they must not reach another broker, which may be closed on purpose.
         let at_broker = |remedy: &str| fill_all(remedy, &[("BROKER", Some(&queues.broker_name))]);

@@ -672,9 +672,13 @@ pub const CAUSES: &[Cause] = &[
         codes: &["RMQ-T01"],
         signs: &[PeerLate],
         text: "The peer responds, but only after requests have timed out.",
-        candidates: &["the peer is overloaded", "the network delays its responses"],
+        candidates: &[
+            "the peer is overloaded",
+            "a broker waits for its replica, or for a slow flush",
+            "the network delays its responses",
+        ],
         remedy: "Check the load on the peer and the network, or raise the timeout by more than \
-                 `peer_late_ms`.",
+                 `peer_late_ms`. A send then also reports a replica or a flush that takes too long.",
         command: CLUSTER,
     },
     Cause {

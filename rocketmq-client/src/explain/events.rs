@@ -350,7 +350,8 @@ pub const EVENTS: &[Event] = &[
         title: "queues were released without their final offset commit",
         party: AnyOf(&[Broker, Network]),
         next: "The messages since the last commit are redelivered, if their queue still exists. Fix the \
-               cause of the error, or see that broker's failures in this report.",
+               cause of the error. With `cause=file`, check the offsets file; otherwise see that broker's \
+               failures in this report.",
     },
     Event {
         name: "paused_queue_released",
@@ -374,8 +375,8 @@ pub const EVENTS: &[Event] = &[
         name: "handover_overdue",
         title: "another member has not released a queue",
         party: AnyOf(&[Application, Broker, Network]),
-        next: "This is expected after a crash. If it persists, `rmq doctor --topic TOPIC --group GROUP` \
-               lists the locked queues.",
+        next: "This is expected after a crash. If it persists, `rmq doctor --group GROUP` lists the locked \
+               queues, and names a message that blocks the group.",
     },
     Event {
         name: "queue_lock_failed",
@@ -676,7 +677,8 @@ pub const EVENTS: &[Event] = &[
         name: "traces_dropped",
         title: "message traces were dropped",
         party: AnyOf(&[Broker, Network, Application]),
-        next: "Check that the trace topic exists, and that its broker keeps up.",
+        next: "Fix the cause of the error. The trace topic needs traceTopicEnable=true at a broker, and PUB \
+               with access control. Without an error, its broker does not keep up.",
     },
     // Routes and administration.
     Event {

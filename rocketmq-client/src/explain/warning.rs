@@ -121,6 +121,7 @@ fn party_of_cause(cause: &str) -> Option<Party> {
         "broker" | "broker-left" => Some(AnyOf(&[Broker, Network])),
         "overtaken" => Some(AnyOf(&[Broker, Network, Client])),
         "refusing" => Some(Broker),
+        "file" => Some(Client),
         "deleted" => Some(AnyOf(&[Broker, Application])),
         "unlisted" => Some(AnyOf(&[NameServer, Broker, Network])),
         "reset" | "chosen" => Some(Application),

@@ -270,6 +270,8 @@ async fn a_warning_names_each_party_that_can_cause_it() {
         ("broker_left_with_backlog", "cause=unlisted", "name-server broker network"),
         ("broker_not_replicating", "", "broker network"),
         ("committed_offset_reverted", "", "broker application"),
+        ("final_commit_failed", "", "broker network"),
+        ("final_commit_failed", "cause=file", "client"),
         ("handover_overdue", "", "application broker network"),
         ("long_polls_queued", "", "application broker network"),
         ("member_not_listed", "", "broker network client"),
@@ -307,6 +309,13 @@ async fn no_remedy_recommends_the_cluster_permission_without_its_price() {
 async fn the_check_of_a_producer_group_keeps_the_topic_that_it_requires() {
     let line = "WARN rocketmq_client: so what event=\"transaction_commits_unconfirmed\" group=shop";
     assert!(report(line).await.contains("`rmq doctor --topic TOPIC --producer-group shop`"));
+}
+
+/// The message that blocks the group may be in another topic than the queue that is overdue.
+#[tokio::test]
+async fn an_overdue_handover_is_checked_in_all_topics_of_the_group() {
+    let line = "WARN rocketmq_client: so what event=\"handover_overdue\" group=g queue=%RETRY%g@a:0";
+    assert!(report(line).await.contains("`rmq doctor --group g`"));
 }
 
 #[tokio::test]

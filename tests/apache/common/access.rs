@@ -2,6 +2,7 @@
 
 mod broker_settings;
 mod group;
+mod manual;
 mod pop;
 mod rotation;
 

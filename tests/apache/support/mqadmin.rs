@@ -1,6 +1,6 @@
 //! Apache's `mqadmin`, in one process for many commands.
 
-use std::{net::SocketAddr, process::Stdio, time::Duration};
+use std::{fs, net::SocketAddr, process::Stdio, time::Duration};
 
 use rocketmq_tests::apache::java_arguments;
 use tempfile::TempDir;
@@ -18,7 +18,7 @@ pub(crate) struct MqAdmin {
     java: Child,
     output: Lines<BufReader<ChildStdout>>,
     /// Commands write files to their working directory.
-    _home: TempDir,
+    home: TempDir,
 }
 
 impl MqAdmin {
@@ -31,7 +31,13 @@ impl MqAdmin {
         java.arg(namesrv.to_string()).current_dir(&home).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut java = java.kill_on_drop(true).spawn().expect("Java is installed");
         let output = BufReader::new(java.stdout.take().expect("a pipe")).lines();
-        Self { version, java, output, _home: home }
+        Self { version, java, output, home }
+    }
+
+    /// Gives the following commands these credentials.
+    pub(crate) fn sign_as(&self, user: &str, password: &str) {
+        let file = self.home.path().join("conf/tools.yml");
+        fs::write(file, format!("accessKey: {user}\nsecretKey: {password}\n")).expect("a temporary folder");
     }
 
     /// Runs a command. Returns its output, with one blank between the words of a line.

@@ -289,6 +289,7 @@ async fn only_new_offsets_are_written_and_a_failed_write_is_logged_once() {
     timeout(PATIENCE, warned).await.unwrap();
     // The shutdown tries to write again.
     assert_eq!((member.shutdown(PATIENCE).await.uncommitted, warnings()), (2, 1));
+    assert_eq!(log.with_event("final_commit_failed")[0].fields["cause"], "file");
 }
 
 const PATIENCE: Duration = Duration::from_secs(60);

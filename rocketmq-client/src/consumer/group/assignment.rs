@@ -217,6 +217,7 @@ impl BrokerAssignment {
             let broker = Excerpt::name(&self.broker);
             tracing::warn!(
                 event = "final_commit_failed", %group, %broker, queues = uncommitted,
+                cause = self.member.fetcher.store.file.is_some().then_some("file"),
                 error = first_error.map(tracing::field::display),
                 "queues were released without their final offset commit; messages will be redelivered"
             );

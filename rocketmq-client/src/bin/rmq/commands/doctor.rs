@@ -129,7 +129,9 @@ fn text(report: &DoctorReport<'_>, connect: &ConnectArgs) -> String {
         }
     }
     let DoctorReport { findings, skipped, steps } = report;
-    format!("{}\nsteps: {}, skipped: {skipped}, findings: {findings}\n", lines.concat(), steps.len())
+    let is_group_skipped = steps.iter().any(|step| (step.step, step.status) == ("group", "skipped"));
+    let caveat = if is_group_skipped { "; the group was not checked" } else { "" };
+    format!("{}\nsteps: {}, skipped: {skipped}, findings: {findings}{caveat}\n", lines.concat(), steps.len())
 }
 
 #[derive(Serialize)]

@@ -167,7 +167,7 @@ pub(crate) struct DeadLetterArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ResendArgs {
     /// The kind of consumer that the group uses, which brokers cannot report. Neither mode reaches pull
-    /// consumers, broadcasting members or ordered POP consumers
+    /// consumers, broadcasting members, ordered POP consumers or Apache's gRPC clients
     #[arg(long, value_enum)]
     pub(crate) mode: ResendModeArg,
 

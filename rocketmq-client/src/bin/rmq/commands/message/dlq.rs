@@ -218,7 +218,9 @@ fn plan(letters: &[ReceivedMessage], args: &ResendArgs) -> Vec<u8> {
                     "Its unordered POP consumers receive them through %RETRY%{name}, for which brokers create the group {name}.\n"
                 )
             };
-            names.iter().map(way).collect()
+            let grpc =
+                "Apache's gRPC clients do not receive them: the proxy makes them dead letters again.\n";
+            String::from_iter(names.iter().map(way)) + grpc
         }
     };
     let plan = format!(
