@@ -438,8 +438,10 @@ impl Producer {
         if transactions.check.is_none() {
             return Ok(());
         }
-        let refusal = until(deadline.at(), client.registration.refusal(topics)).await.flatten();
-        refusal.map_or(Ok(()), |refusal| Err(StartError::Refused(refusal)))
+        match until(deadline.at(), client.registration.refusal(topics)).await.flatten() {
+            Some(refusal) => Err(StartError::Refused(refusal)),
+            None => Ok(()),
+        }
     }
 
     async fn look_up_topics(&self, deadline: RequestDeadline) -> Result<(), StartError> {

@@ -71,8 +71,8 @@ pub enum ReceiveError {
         /// The queue's first offset in the main log.
         first: i64,
     },
-    /// The topic of an unordered [`PopConsumer`](crate::PopConsumer) has the type `BatchCQ`. It stores a batch
-    /// as one record, which the broker cannot redeliver to such a consumer.
+    /// The topic of an unordered [`PopConsumer`](crate::PopConsumer) has the type `BatchCQ`. It stores a
+    /// batch as one record, which the broker cannot redeliver to such a consumer.
     #[error(
         "{topic} is a BatchCQ topic, where unordered POP can lose a batch: use a GroupConsumer, a \
          PullConsumer or an ordered PopConsumer"

@@ -109,8 +109,8 @@ impl CachedTopic {
     }
 
     /// Updates the entry with a lookup's outcome, and returns whether the writable brokers or the queues of
-    /// keys changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by pointer
-    /// comparison. Keys wait up to `key_hold` for an absent broker.
+    /// keys changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by
+    /// pointer comparison. Keys wait up to `key_hold` for an absent broker.
     pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, key_hold: Duration, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER - REFRESH_STEP);

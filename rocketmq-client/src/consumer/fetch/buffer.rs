@@ -485,7 +485,7 @@ impl Buffer {
                     slot.is_expired = true;
                 }
                 is_ready = slot.is_ready(&self.rules);
-                // A ready queue has a first entry, so the `?` never returns.
+                // A ready queue has a first entry, so the `?` never returns early.
                 if is_ready && !accepts(&slot.queue.backlog.peek()?.content) {
                     // The queue keeps its place, so the next receiver gets this entry. Going on to other
                     // queues could postpone the error for as long as they have messages.
@@ -501,8 +501,8 @@ impl Buffer {
                 // Queues take turns, one message each. But while messages are taken only microseconds apart,
                 // `served` moves the queue from the back of the list to the front again, because its messages
                 // are adjacent in memory. The closure allows that if `update` has just appended this queue,
-                // and if no earlier message of it is in progress. One that is shows that handlers take their
-                // time, and the queue would then occupy all of them while the others wait.
+                // and if no earlier message of it is in progress. Otherwise handlers take their time, and
+                // the queue would occupy all of them while the others wait.
                 self.ready.served(now, |last| is_alone && *last == id);
                 return begun;
             }

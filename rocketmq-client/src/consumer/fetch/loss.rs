@@ -184,7 +184,7 @@ impl<'a> LossWatch<'a> {
             known.first_stored_at.get_or_insert(first.stored_at);
             // A recreated queue starts at offset 0. Before the first messages, there was nothing to lose.
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
-            // If there is a doubt, the mark stays behind until the periodic check has removed it.
+            // If there is a doubt, the mark stays behind until the periodic check has resolved the doubt.
             if !is_new_queue_possible {
                 known.checked = Some(last);
             }
@@ -345,7 +345,7 @@ impl<'a> LossWatch<'a> {
                 // The queue was repositioned or given up during the wait.
                 return None;
             }
-            // The queue was pulled at an offset in this epoch, so it has one and the `?` never returns.
+            // The queue was pulled at an offset in this epoch, so it has one and the `?` never returns early.
             let next_offset = state.offset()?.min(next_offset);
             state.seek(QueuePosition::Offset(next_offset));
             Some(next_offset)

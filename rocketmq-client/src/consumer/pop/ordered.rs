@@ -205,7 +205,7 @@ impl AttemptIds {
     /// for another request. The two look the same, and in the second case the messages lose an attempt.
     fn advance(&mut self, messages: &[Leased]) {
         let used = mem::replace(&mut self.next, new_attempt_id());
-        // The broker records an id only together with messages, so it never knew that of an empty response.
+        // The broker records an id only together with messages, so an empty response changes nothing there.
         if !messages.is_empty() {
             self.last = used;
         }

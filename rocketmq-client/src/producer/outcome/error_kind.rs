@@ -112,7 +112,8 @@ impl SendErrorKind {
     /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
     /// also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes,
     /// `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported),
-    /// `RMQ-C26` for [`Superseded`](Self::Superseded), and `RMQ-C27` to `RMQ-C29` for the kinds that follow it.
+    /// `RMQ-C26` for [`Superseded`](Self::Superseded), and `RMQ-C27` to `RMQ-C29` for the kinds that follow
+    /// it.
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 

@@ -34,8 +34,8 @@ pub(crate) fn end_request<'a>(
     }
 }
 
-/// Rolls back the half messages that failed attempts have left. Otherwise their brokers would ask about the transaction, and deliver it a
-/// second time after its commit. Cancel safe.
+/// Rolls back the half messages that failed attempts have left. Otherwise their brokers would ask about the
+/// transaction, and deliver it a second time after its commit. Cancel safe.
 ///
 /// The decision is not remembered, because the copy that a retry stores has the same message id.
 pub(super) async fn roll_back(spec: &SendSpec<'_>, history: &mut History) {

@@ -58,10 +58,10 @@ pub(crate) enum MessageKind {
     /// The broker forwards the message to the requester's client.
     Reply,
     /// A broker has stored the message before, so only the target's limits apply to it.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only rmq makes copies"))]
     Copy,
     /// A `Copy` whose body is already compressed with zlib.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only rmq makes copies"))]
     ZlibCopy,
 }
 

@@ -258,8 +258,8 @@ impl Header for PullResponse {
 pub(crate) const OFFSET_RESET: &str = "OFFSET_RESET";
 /// The remark of a response that has passed over up to 800 expired messages, and found no stored one.
 const EXPIRED: &str = "MESSAGE_WAS_REMOVING";
-/// The remark of a broker that cannot read an offset within a queue's range, from its index or from tiered
-/// storage. The status is that of an idle queue.
+/// The remark of a broker that cannot read an offset within a queue's range from its index. The status is
+/// that of an idle queue. Unreadable tiered storage gives `NO_MATCHED_MESSAGE` instead, like a filter.
 const UNREADABLE: &str = "OFFSET_FOUND_NULL";
 /// The group of Apache's tools, which every broker has (`MixAll.TOOLS_CONSUMER_GROUP`).
 pub(crate) const TOOLS_GROUP: &str = "TOOLS_CONSUMER";

@@ -155,8 +155,8 @@ async fn count_waiting(from: &Topic<'_>, group: &str, topic: &str) -> Result<i64
     unread(&from.offsets, group, &from.offsets.latest(queues).await.into_complete()?).await
 }
 
-/// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and so
-/// says nothing about the messages that the queue has now.
+/// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and
+/// so says nothing about the messages that the queue has now.
 pub(super) async fn unread(
     offsets: &Offsets,
     group: &str,
