@@ -28,6 +28,7 @@ type PageResult = Result<QueuePage, AdminError>;
 type ReadPage<'a> = Box<dyn Fn(usize, i64) -> BoxFuture<'a, PageResult> + Send + 'a>;
 
 /// Reads the pages of some ranges of offsets, with at most eight requests in flight.
+#[cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "rmq uses it too"))]
 pub struct ReadAhead<'a> {
     read: ReadPage<'a>,
     ranges: Vec<Range<i64>>,
@@ -64,6 +65,7 @@ impl<'a> ReadAhead<'a> {
 
     /// Returns the page at `offset` in the queue of the range `index`. Each call must ask for a later page
     /// than the one before.
+    #[cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "rmq uses it too"))]
     pub async fn page(&mut self, index: usize, offset: i64) -> PageResult {
         let wanted = (index, offset);
         let page = match self.take_guess(wanted).await {

@@ -50,7 +50,8 @@ async fn reading_ahead_and_filtering_at_the_broker_lose_no_message() {
                 5 => "BB",
                 _ => "other",
             };
-            Message::new("scanned", "x".repeat(if number % 17 == 0 { 100_000 } else { 1 })).with_tag(tag)
+            Message::new("scanned", "x".repeat(if number.is_multiple_of(17) { 100_000 } else { 1 }))
+                .with_tag(tag)
         };
         send(&client(cluster), (0..2_000).map(message)).await;
         cluster.wait_for_index().expect("a running broker");

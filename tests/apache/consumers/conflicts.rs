@@ -181,7 +181,7 @@ pub(crate) fn run(consumer: &AnyConsumer) -> Arc<Mutex<BTreeSet<String>>> {
     let ids = Arc::clone(&handled);
     tokio::spawn(async move {
         while let Ok(message) = consumer.receive_and_ack().await {
-            ids.lock().unwrap().insert(message.message_id().to_owned());
+            ids.lock().expect("no holder panics").insert(message.message_id().to_owned());
         }
     });
     handled
@@ -232,7 +232,8 @@ async fn assert_all_received(case: &Case, pair: [AnyConsumer; 2]) {
     // The members see each other.
     sleep(3 * SECOND).await;
     let sent = send_tagged(&case.client(), &case.name, &["A", "B"]).await;
-    let is_handled = |id: &String| handled.iter().any(|ids| ids.lock().unwrap().contains(id));
+    let is_handled =
+        |id: &String| handled.iter().any(|ids| ids.lock().expect("no holder panics").contains(id));
     eventually(|| sent.iter().all(is_handled).then_some(()).ok_or(&case.name)).await;
     for consumer in pair {
         consumer.shutdown(BUDGET).await;

@@ -167,7 +167,7 @@ async fn a_consumer_waits_for_java_only_in_the_topic_that_java_pulls() {
 }
 
 async fn all_handled(handled: &Mutex<BTreeSet<String>>, sent: &BTreeSet<String>) {
-    eventually(|| match sent.difference(&handled.lock().unwrap()).count() {
+    eventually(|| match sent.difference(&handled.lock().expect("no holder panics")).count() {
         0 => Ok(()),
         missing => Err(format!("{missing} of {} are missing", sent.len())),
     })

@@ -156,7 +156,11 @@ async fn write(client: Client, is_stopped: watch::Receiver<bool>) {
     for (round, (number, queue)) in queues.cycle().enumerate().take_while(|_| !*is_stopped.borrow()) {
         let message = |order| {
             let message = Message::new(TOPIC, format!("event {round} of {order}"));
-            if order < 5 { message } else { message.with_sharding_key(format!("{number}-{order}")).unwrap() }
+            if order < 5 {
+                message
+            } else {
+                message.with_sharding_key(format!("{number}-{order}")).expect("a valid key")
+            }
         };
         let options = SendOptions::default().with_queue(queue);
         drop(producer.send_batch(&Vec::from_iter((0..20).map(message)), options).await);

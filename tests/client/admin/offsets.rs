@@ -355,9 +355,7 @@ const LARGE_TOPIC: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0
 /// A broker 50 ms away, at which each queue ends at its number. It responds to a request for a list with
 /// `list`.
 fn distant_broker(list: Reply) -> impl Fn(&Command, usize) -> Reply + Send + Sync {
-    move |request, _| {
-        request.require("queueId").map_or_else(|_| list.clone(), |id| Reply::Offset(50 * MS, id))
-    }
+    move |request, _| request.require("queueId").map_or(list, |id| Reply::Offset(50 * MS, id))
 }
 
 /// A list of the first `queues` of `broker`, with the `fields` of each.
@@ -368,7 +366,11 @@ fn table(broker: &str, queues: u32, fields: impl Fn(u32) -> String) -> &'static 
 }
 
 async fn assert_ends_of_large_topic(offsets: &Offsets) {
-    let latest = offsets.latest((0..1000).map(|id| queue("a", id))).await.into_complete().unwrap();
+    let latest = offsets
+        .latest((0..1000).map(|id| queue("a", id)))
+        .await
+        .into_complete()
+        .expect("a responsive broker");
     assert!(latest.into_iter().map(|(_, offset)| offset).eq(0..1000));
 }
 

@@ -151,8 +151,9 @@ fn disturb<C: Kind>(
     ledger: &Arc<Mutex<Ledger>>,
     seek: fn(&C, MessageQueue, QueuePosition),
 ) -> Arc<()> {
+    type Step<C> = Box<dyn Fn(&C, &mut fastrand::Rng) + Send>;
     let running = Arc::new(());
-    let repeat = |seed, step: Box<dyn Fn(&C, &mut fastrand::Rng) + Send>| {
+    let repeat = |seed, step: Step<C>| {
         let (consumer, running) = (consumer.clone(), Arc::downgrade(&running));
         thread::spawn(move || {
             let mut rng = fastrand::Rng::with_seed(seed);

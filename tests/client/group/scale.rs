@@ -19,7 +19,8 @@ fn allocated(topics: usize) -> u64 {
         runtime.block_on(async {
             let _wall_clock = PausedWallClock::enter();
             let cluster = Cluster::default();
-            let mut builder = cluster.distant_host().client().build().unwrap().group_consumer(GROUP);
+            let mut builder =
+                cluster.distant_host().client().build().expect("valid settings").group_consumer(GROUP);
             for topic in (0..topics).map(|topic| format!("topic-{topic}")) {
                 cluster.fill(&MessageQueue::new(&*topic, "a", 0), 0);
                 builder = builder.subscribe(topic, MessageFilter::All);

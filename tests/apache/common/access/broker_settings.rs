@@ -36,12 +36,12 @@ struct Wire {
 
 impl Wire {
     fn has(&self, text: &str) -> bool {
-        String::from_utf8_lossy(&self.received.lock().unwrap()).contains(text)
+        String::from_utf8_lossy(&self.received.lock().expect("no holder panics")).contains(text)
     }
 
     fn take_has_password(&self) -> bool {
         let has_password = self.has("rootsecret");
-        self.received.lock().unwrap().clear();
+        self.received.lock().expect("no holder panics").clear();
         has_password
     }
 }
@@ -60,7 +60,7 @@ impl Connector for Wire {
             let record = async move {
                 let mut bytes = Vec::new();
                 while from_server.read_buf(&mut bytes).await? > 0 {
-                    received.lock().unwrap().extend(&bytes);
+                    received.lock().expect("no holder panics").extend(&bytes);
                     to_client.write_all(&bytes.split_off(0)).await?;
                 }
                 io::Result::Ok(())
