@@ -63,8 +63,8 @@ pub(crate) fn of(section: Section) -> Vec<Threshold> {
     }
 }
 
-/// The peak memory in MiB of a member with 1,000 queues.
-pub(crate) const MEMBER_MEMORY: Limit = AtMost(60.0);
+/// The peak memory in MiB of a member with 1,000 queues. Their backlogs fill its buffer of 16 MiB.
+pub(crate) const MEMBER_MEMORY: Limit = AtMost(80.0);
 /// The requests of an idle member, divided by those of Java's.
 pub(crate) const IDLE_REQUESTS: Limit = AtMost(1.0);
 
