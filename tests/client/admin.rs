@@ -1,5 +1,6 @@
 //! `Admin` and `Offsets`.
 
+mod key_queries;
 mod listings;
 mod offsets;
 mod offsets_costs;

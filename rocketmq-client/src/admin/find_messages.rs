@@ -265,9 +265,12 @@ async fn search(broker: BrokerCaller, query: &KeyQuery, steps: Steps) -> Result<
         let record_bytes = bytes.div_ceil(asked.into()).max(1);
         let estimate =
             u8::try_from(frame.saturating_sub(MAX_RECORD_BYTES) / record_bytes).unwrap_or(limit).min(limit);
-        // No retry, since the same response would close the next connection too.
+        // No retry, since the same response would close the next connection too. On a slow link, a timeout
+        // would not help either: the next response could only arrive after this one.
+        let options = broker.pipelined().options();
         if estimate > asked
-            && let Ok(Some(more)) = ask(estimate)(broker.peer.clone()).await
+            && let Ok(body) = query.send_with(&broker.peer, KeyKind::Unspecified, estimate, options).await
+            && let Ok(Some(more)) = read(body, estimate)
         {
             (asked, (found, bytes)) = (estimate, more);
         }

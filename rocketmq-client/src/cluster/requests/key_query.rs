@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Peer, RequestDeadline, Transport};
+use rocketmq_transport::{CallOptions, Code, Peer, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -77,7 +77,17 @@ impl KeyQuery {
     ) -> Result<Bytes, OperationError> {
         let now = Instant::now();
         let time = (self.deadline.remaining(now) / 2).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
-        let options = call_options(self.deadline.capped_at(now + time));
+        self.send_with(peer, key_kind, max_records, call_options(self.deadline.capped_at(now + time))).await
+    }
+
+    /// Sends one request with `options`, regardless of the query's deadline.
+    pub(crate) async fn send_with(
+        &self,
+        peer: &Peer,
+        key_kind: KeyKind,
+        max_records: u8,
+        options: CallOptions,
+    ) -> Result<Bytes, OperationError> {
         let query = QueryMessage {
             topic: self.routes.namespace().qualify(&self.topic),
             key: Cow::Borrowed(&self.key),
