@@ -7,6 +7,7 @@ pub(super) mod error;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures_util::future::join;
 use rocketmq_transport::{Certainty, Peer, RequestDeadline};
 use tokio::time::Instant;
 
@@ -156,8 +157,9 @@ async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
         registration.keep_topic(&producer.member, topic, Purpose::Replies);
         reachable(producer, route)
     };
-    let mut brokers = brokers_of(message.shared_topic(), route);
-    let registered = async {
+    let of_topic = registration.ready_for_replies(brokers_of(message.shared_topic(), route));
+    let of_clusters = async {
+        let mut brokers = BTreeSet::new();
         for cluster in routes.clusters(message.topic()) {
             // A Java consumer may reply through any broker of the cluster.
             let topic = reply_topic(&cluster).into();
@@ -168,7 +170,7 @@ async fn register(spec: &SendSpec<'_>, route: &PublishRoute) {
         registration.ready_for_replies(brokers).await;
     };
     let now = Instant::now();
-    until(Some(now + MAX_REGISTRATION.min(deadline.remaining(now) / 4)), registered).await;
+    until(Some(now + MAX_REGISTRATION.min(deadline.remaining(now) / 4)), join(of_topic, of_clusters)).await;
 }
 
 /// The masters in `route`, except those known to be unreachable.

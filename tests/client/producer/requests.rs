@@ -1,7 +1,8 @@
 //! Requests and their replies.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use rocketmq_client::{
     Client, Duplicates, EmbeddedBroker, FaultSite, Message, MessageError, PopConsumer, Producer,
     ReplyOptions, RequestError, SendErrorKind, SendOptions, StartPosition, transport::Certainty,
@@ -15,8 +16,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::support::network::{
-    HEARTBEAT, MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, UNREGISTER, message,
+use crate::support::{
+    link::Link,
+    network::{HEARTBEAT, MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, UNREGISTER, message},
 };
 
 const BUDGET: Duration = Duration::from_secs(20);
@@ -230,6 +232,22 @@ async fn a_request_registers_its_client_before_it_is_sent_and_after_a_lost_conne
     let error = request.await.unwrap().unwrap_err();
     assert!(matches!(error, RequestError::NoReply(_)), "{error}");
     assert_eq!(broker.count(SEND), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_request_registers_while_it_looks_up_the_reply_topic() {
+    // The requests race with the tasks that their route wakes.
+    for count in 1..=8 {
+        let network = Network::default();
+        network.name_server(EAST);
+        let broker = network.always("a:1", STORED);
+        let link = Arc::new(Link::new(network.clone(), 100 * MS));
+        let (producer, began) = (network.producer().connector(link).build().unwrap(), Instant::now());
+        let request =
+            |producer: Producer| async move { producer.request(message(), SendOptions::default()).await };
+        join_all((0..count).map(|_| tokio::spawn(request(producer.clone())))).await;
+        assert_eq!(broker.times(SEND)[0] - began, 250 * MS, "{count}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
