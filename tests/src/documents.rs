@@ -85,6 +85,7 @@ documents! {
     NetworkFigures = "docs/performance/network.md",
     ProducerFigures = "docs/performance/producers.md",
     TlsFigures = "docs/performance/tls.md",
+    ToolFigures = "docs/performance/tools.md",
     TransportFigures = "docs/performance/transport.md",
     TroubleFigures = "docs/performance/trouble.md",
     Protocol = "docs/maintainers/protocol.md",
