@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, process::Stdio, time::Duration}
 use rocketmq_client::{Message, MessageFilter, MessageQueue, QueuePosition};
 use rocketmq_tests::{
     any_consumer::AnyConsumer,
-    apache::{Cluster, Member},
+    apache::{Cluster, Member, wait_for},
 };
 use rocketmq_transport::test_support::LogSink;
 use serde_json::{Value, json};
@@ -284,16 +284,25 @@ pub(crate) fn move_static_queue(cluster: &Cluster, topic: &str, stored: usize) {
         ("order", "false"),
         ("force", "true"),
     ];
-    for (index, broker) in ["broker-a", "broker-b"].into_iter().enumerate() {
+    let update = |index, broker: &str| {
         let mapping = json!({
             "topic": topic, "scope": "__global__", "totalQueues": 1, "bname": broker, "epoch": 2,
             "dirty": false, "hostedQueues": { "0": items },
         });
         cluster.request(index, UPDATE_STATIC_TOPIC, &fields, &mapping.to_string()).expect("running brokers");
-    }
+    };
+    // As with mqadmin, the new broker comes first, so that the route always has an owner for the queue.
+    update(1, "broker-b");
+    // It passes requests for old offsets on to the former broker, whose address it learns 10 s after its
+    // start.
+    let fields = [("topic", topic), ("queueId", "0")];
+    let first_offset = || cluster.request(1, GET_MIN_OFFSET, &fields, "").map_err(|error| error.to_string());
+    wait_for("the first offset", PATIENCE, first_offset).expect("running brokers");
+    update(0, "broker-a");
 }
 
 const SECOND: Duration = Duration::from_secs(1);
 
 // From Apache's `RequestCode`.
+const GET_MIN_OFFSET: i32 = 31;
 const UPDATE_STATIC_TOPIC: i32 = 513;
