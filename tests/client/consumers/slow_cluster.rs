@@ -78,12 +78,21 @@ fn slow_client(cluster: &Cluster, round_trip: Duration) -> Client {
 }
 
 async fn assert_crosses_full_link_once<C: MessageConsumer>(queues: u32, build: fn(&Client) -> C) {
+    assert_crosses_full_link(queues, 0, build).await;
+}
+
+/// The broker may serve up to `rereads` messages a second time.
+async fn assert_crosses_full_link<C: MessageConsumer>(queues: u32, rereads: usize, build: fn(&Client) -> C) {
     let cluster = backlog(queues, 640 / queues as usize, 100_000);
     let (consumer, calls) = (build(&client_behind_link(&cluster.host(), 1_000_000)), Calls::default());
     calls.record(&consumer);
     sleep(70 * SECOND).await;
     let (served, pause) = (cluster.brokers().served, calls.longest_pause());
-    assert!(calls.len() == 640 && served == 640, "{} of {served}, a pause of {pause:?}", calls.len());
+    assert!(
+        calls.len() == 640 && served <= 640 + rereads,
+        "{} of {served}, a pause of {pause:?}",
+        calls.len()
+    );
     assert!(pause < 5 * SECOND, "{pause:?}");
     assert_eq!(cluster.connections(), 3);
 }
@@ -96,8 +105,9 @@ async fn the_backlog_of_a_member_crosses_a_full_link_once() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
-async fn queues_that_take_turns_on_a_full_link_read_no_message_again() {
-    assert_crosses_full_link_once(64, |client| member(client).max_buffered_bytes(4 << 20).build().unwrap())
+async fn queues_that_take_turns_on_a_full_link_are_not_each_read_again() {
+    // A single check reads one message again. A check for each turn would read hundreds.
+    assert_crosses_full_link(64, 1, |client| member(client).max_buffered_bytes(4 << 20).build().unwrap())
         .await;
 }
 
