@@ -125,8 +125,12 @@ impl FailureLogger {
         }
     }
 
-    /// Logs the failure of one of the client's own requests, such as a heartbeat.
+    /// Logs the failure of one of the client's own requests, such as a heartbeat. A failure during
+    /// the shutdown of the runtime is no fault, and is not logged.
     pub(crate) fn record_request(&self, error: &TransportError) {
+        if is_runtime_ending() {
+            return;
+        }
         self.record(FailedRequest { announced: self.0.addresses.announced(error), error: error.clone() });
     }
 

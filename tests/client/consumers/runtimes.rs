@@ -1,12 +1,13 @@
 //! A consumer's runtime shuts down: at program exit, or while other tests still use a shared client.
 
-use std::{fmt::Debug, mem, time::Duration};
+use std::{fmt::Debug, future::pending, io, mem, sync::Arc, thread, time::Duration};
 
 use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition, StartPosition};
 use rocketmq_tests::any_consumer::AnyConsumer;
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::{Request, Signer, Signing, test_support::LogSink};
 use tokio::{
     runtime::{Builder, Runtime},
+    sync::Notify,
     task::spawn_blocking,
     time::{sleep, timeout},
 };
@@ -14,6 +15,7 @@ use tracing::{Dispatch, Level, dispatcher};
 
 use crate::support::{
     group_network::{Cluster, GROUP, logged},
+    network::HEARTBEAT,
     values::{HOUR, MINUTE},
 };
 
@@ -78,6 +80,46 @@ fn a_job_that_ends_without_a_shutdown_gets_one_warning_if_its_acks_are_lost() {
         assert!(expected.contains(&warnings.len()), "round {round}: {warnings:?}");
         assert!(warnings.iter().all(|line| line.message.contains("`shutdown`")), "{warnings:?}");
     }
+}
+
+/// Keeps the task of a heartbeat running until its runtime is shutting down, and then fails the request.
+#[derive(Debug, Default)]
+struct OutlastsRuntime {
+    has_begun: Notify,
+}
+
+impl Signer for OutlastsRuntime {
+    fn max_header_bytes(&self) -> usize {
+        0
+    }
+
+    fn sign<'a>(&'a self, request: &'a Request<'a>) -> Signing<'a> {
+        if request.code.0 != HEARTBEAT {
+            return Signing::Ready(Ok(Vec::new()));
+        }
+        self.has_begun.notify_one();
+        // A runtime that is shutting down cancels new tasks at once.
+        while !tokio::spawn(pending::<()>()).is_finished() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        Signing::Ready(Err(Arc::new(io::Error::other("the runtime has ended"))))
+    }
+}
+
+#[test]
+fn a_heartbeat_that_fails_as_its_runtime_ends_gets_no_warning() {
+    let servers = runtime();
+    let broker = servers.block_on(EmbeddedBroker::builder().topic("orders", 1).start()).unwrap();
+    let (log, signer) = (LogSink::install(), Arc::new(OutlastsRuntime::default()));
+    let _consumer = runtime().block_on(async {
+        let client = Client::builder().namesrv(broker.namesrv().as_str()).signer(signer.clone());
+        let consumer = client.build().unwrap().pull_consumer(GROUP, "orders").build().unwrap();
+        tokio::select! {
+            received = consumer.receive() => panic!("{received:?}"),
+            () = signer.has_begun.notified() => consumer,
+        }
+    });
+    assert!(!logged(&log, "the runtime has ended"));
 }
 
 #[test]
