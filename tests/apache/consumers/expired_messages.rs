@@ -11,14 +11,14 @@ use rocketmq_tests::{
     apache::{BrokerSpec, ClusterSpec},
 };
 use rocketmq_transport::test_support::LogSink;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::starts::commit_at;
 use crate::{
     pop::basics::send,
     support::{
-        consumer_cases::{Case, Kind, cases, for_all},
-        setup::{BUDGET, RESTART, client, start},
+        consumer_cases::{Case, Kind, cases, for_all, wait_until},
+        setup::{BUDGET, client, start},
     },
 };
 
@@ -86,13 +86,4 @@ async fn messages_that_have_expired_at_version_four_are_counted_and_do_not_distu
 
 async fn earliest(case: &Case) -> i64 {
     case.offsets().earliest(case.queues().await).await.into_complete().expect("a running broker")[0].1
-}
-
-async fn wait_until(what: &str, is_reached: impl AsyncFn() -> bool) {
-    let reached = async {
-        while !is_reached().await {
-            sleep(Duration::from_secs(1)).await;
-        }
-    };
-    timeout(RESTART, reached).await.expect(what);
 }

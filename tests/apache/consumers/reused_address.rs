@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::support::{
-    consumer_cases::{Case, Kind, cases, for_all},
+    consumer_cases::{Case, Kind, cases, for_all, wait_until},
     setup::{BUDGET, cluster_for_consumers, cluster_of, pair, serving_consumers, start},
 };
 
@@ -83,6 +83,7 @@ async fn another_broker_at_the_old_address_delivers_nothing_and_gets_no_commit()
         let sender = case.client();
         consumer.set_paused(&at_a[0], true);
         case.receive_all(&consumer, &case.send_to(&sender, at_b, 5).await).await;
+        wait_until("the commit of the start", async || case.committed().await[0] == Some(0)).await;
 
         network.0.send_replace(Addresses::AllDown);
         let of_b = case.send_to(&sender, at_b, 5).await;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{
     pop::basics::PATIENCE,
-    support::setup::{BUDGET, client_at},
+    support::setup::{BUDGET, RESTART, client_at},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,16 @@ pub(crate) async fn for_all<I, T>(items: impl IntoIterator<Item = I>, step: impl
     }));
     assert!(messages.is_empty(), "{}", messages.join("\n"));
     results.into_iter().flatten().collect()
+}
+
+/// Panics if `what` does not happen within the time of a broker's restart.
+pub(crate) async fn wait_until(what: &str, is_reached: impl AsyncFn() -> bool) {
+    let reached = async {
+        while !is_reached().await {
+            sleep(10 * PAUSE).await;
+        }
+    };
+    timeout(RESTART, reached).await.expect(what);
 }
 
 impl Case {
