@@ -106,7 +106,7 @@ async fn the_backlog_of_a_member_crosses_a_full_link_once() {
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn queues_that_take_turns_on_a_full_link_are_not_each_read_again() {
-    // A single check reads one message again. A check for each turn would read hundreds.
+    // The check of the broker's identity reads one message again. A check for each turn would read hundreds.
     assert_crosses_full_link(64, 1, |client| member(client).max_buffered_bytes(4 << 20).build().unwrap())
         .await;
 }
