@@ -1,6 +1,8 @@
 //! `Admin`, `Offsets` and the commands of `rmq`.
 
 pub(crate) mod commands;
+#[cfg(feature = "slow")]
+mod crash_loop;
 pub(crate) mod doctor;
 mod offsets;
 mod rmq_input;

@@ -59,6 +59,9 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     let unreplicated = format!("3 of them not replicated ({status})");
     assert_prints(&cluster, &format!("{line} --accept-not-durable"), 0, &[&unreplicated]).await;
     assert_prints(&cluster, "doctor -t orders", 1, &["no-replica", "findings: 1"]).await;
+    if status == "FlushSlaveTimeout" {
+        assert_only_a_longer_timeout_shows_the_status(&cluster).await;
+    }
     configure(&cluster, "brokerRole=ASYNC_MASTER\ntotalReplicas=1\ninSyncReplicas=1");
 
     cluster.freeze(FAULTY).expect("a running process");
@@ -72,6 +75,16 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     assert!(warning["sample"].to_string().contains("AwaitingResponse"), "{summary}");
 
     assert_backlog_is_missed(&mut cluster).await;
+}
+
+/// By default, the master waits for its replica as long as the producer waits for the master.
+async fn assert_only_a_longer_timeout_shows_the_status(cluster: &Cluster) {
+    configure(cluster, "slaveTimeout=3000");
+    let line = format!("produce -t orders --queue broker-b:0 --count 1 -n {}", cluster.namesrv());
+    let (code, words) = rmq::words(&line).await;
+    assert!(code == Some(1) && words.contains("RMQ-T01"), "{words}");
+    let (code, words) = rmq::words(&format!("{line} --timeout 10s")).await;
+    assert!(code == Some(1) && words.contains("FlushSlaveTimeout"), "{words}");
 }
 
 async fn assert_no_send_succeeds_without_a_replica(cluster: &Cluster) {
