@@ -160,7 +160,7 @@ fn client_with_old_queues(cluster: &Cluster) -> Client {
 
 /// Starts the group, lets it consume five messages of each queue, and stops it.
 async fn consume_and_stop(case: &Case, client: &Client) {
-    let consumer = case.started(case.consumer(client)).await;
+    let consumer = case.started(case.at_latest(client)).await;
     case.receive_all(&consumer, &case.send(5).await).await;
     consumer.shutdown(BUDGET).await;
 }
@@ -242,7 +242,7 @@ mod slow {
         for_all(&cases, async |case| {
             timeout(RESTART, first_messages_expired(case)).await.expect("the deletion of the first file");
             let sent = case.send(10).await;
-            case.receive_all(&case.consumer(&case.client()), &sent).await;
+            case.receive_all(&case.at_latest(&case.client()), &sent).await;
         })
         .await;
     }

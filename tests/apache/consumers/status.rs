@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
 use rocketmq_client::{
     AdminError, BrokerSelection, Client, EmbeddedBroker, Message, MessageQueue, PopConsumer, PullConsumer,
-    ReceiveError, SendOptions, TopicChange, TopicPermission,
+    QueuePosition, ReceiveError, SendOptions, StartPosition, TopicChange, TopicPermission,
 };
 use rocketmq_tests::apache::Cluster;
 use rocketmq_transport::{Code, Request, Transport, TransportConfig};
@@ -30,6 +30,7 @@ impl Readers {
     async fn start(client: Client, topic: &'static str) -> Self {
         let pop = client.pop_consumer(format!("{topic}-pop"), topic).poll_time(SECOND).ack_timeout(BUDGET);
         let pull = client.pull_consumer(format!("{topic}-pull"), topic).poll_time(SECOND);
+        let (pop, pull) = (pop.start(StartPosition::Latest), pull.start(QueuePosition::Latest));
         let (pop, pull) = (pop.build().expect("valid settings"), pull.build().expect("valid settings"));
         let began = Instant::now();
         while let Err(error) = tokio::try_join!(pop.start(), pull.start()) {
