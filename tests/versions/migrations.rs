@@ -29,13 +29,16 @@ pub(crate) async fn migrate(it: &Fixture, old: Kind, new: Kind) -> Result<Suppor
     if [old, new].contains(&Kind::Group) {
         it.warnings.expect(&["group_has_rebalancing_members"]);
     }
+    if [old, new].contains(&Kind::Pop) {
+        it.warnings.expect(&["consumer_waits_for_member"]);
+    }
     // Each consumer notices the other's commits.
     it.warnings.expect(&["earlier_offset_ignored", "later_offset_ignored"]);
     let old = Consumer::start(it, old).await?;
     deliver(it, 0..10, &[&old]).await?;
     let new = if new == Kind::Pop && it.target.has_pop_in_rocksdb {
-        // A running POP consumer would skip whatever the group pulls, so the old consumer must stop first.
-        // The broker still holds its last pulls, until these messages end them.
+        // A POP consumer that may not ask the members would skip whatever the group pulls, so the old
+        // consumer stops first. The broker still holds its last pulls, until these messages end them.
         old.shutdown().await;
         it.send(10..20).await?;
         it.read(20).await?;
