@@ -120,6 +120,8 @@ struct Simulation<'a> {
     /// The extra latency of each response.
     round_trip: Duration,
     period: Period,
+    /// When each series of short-lived topics ended, and their number.
+    churned: Vec<(Instant, usize)>,
     censuses: Vec<Census>,
 }
 
@@ -144,6 +146,7 @@ impl<'a> Simulation<'a> {
             bandwidth: service::FULL_BANDWIDTH,
             round_trip: Duration::ZERO,
             period: Period::new(0),
+            churned: Vec::new(),
             censuses: Vec::new(),
         }
     }

@@ -17,6 +17,10 @@ pub(crate) const REQUESTS_OF_QUEUES: f64 = 200.0;
 /// The extra requests per minute and process for a replica. The process's two members poll their member lists
 /// there every 2 s, and send heartbeats.
 pub(crate) const REQUESTS_PER_REPLICA: f64 = 70.0;
+/// How long after its last send the route of a topic with sharding keys may be looked up.
+pub(crate) const KEYS_FOLLOWED: Duration = Duration::from_secs(3_600);
+/// The time between two of those lookups.
+pub(crate) const ROUTE_REFRESH: Duration = Duration::from_secs(30);
 /// The factor by which the request bounds are relaxed around a fault.
 pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
 /// The requests that a stored message adds, from its send to its ack.

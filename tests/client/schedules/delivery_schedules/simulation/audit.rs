@@ -110,6 +110,16 @@ impl Simulation<'_> {
         self.period.next_record = brokers.log.len();
     }
 
+    /// How often this period may have looked up short-lived topics, whose sends had keys.
+    fn churned_lookups(&self) -> f64 {
+        let lookups = |(ended, topics): &(Instant, usize)| {
+            let followed_until = Instant::now().min(*ended + bounds::KEYS_FOLLOWED);
+            let time = followed_until.saturating_duration_since(self.period.began);
+            *topics as f64 * time.div_duration_f64(bounds::ROUTE_REFRESH)
+        };
+        self.churned.iter().map(lookups).sum()
+    }
+
     fn judge_cost(&self) {
         let brokers = self.cluster.brokers();
         let mut judge = self.application.judge();
@@ -124,7 +134,7 @@ impl Simulation<'_> {
         let replicas = BROKERS.iter().filter(|name| brokers.broker(name).has_replica).count() as f64;
         let per_process = bounds::REQUESTS_PER_PROCESS + replicas * bounds::REQUESTS_PER_REPLICA;
         let idle = self.processes.len() as f64 * per_process + bounds::REQUESTS_OF_QUEUES;
-        let requests = minutes * idle + messages * bounds::REQUESTS_PER_MESSAGE;
+        let requests = minutes * idle + messages * bounds::REQUESTS_PER_MESSAGE + self.churned_lookups();
         let (requests, fetched, fetched_bytes) = match (had_fault, had_deployment) {
             (false, false) => (requests, messages * bounds::FETCHES, bytes * bounds::FETCHES),
             (false, true) => (

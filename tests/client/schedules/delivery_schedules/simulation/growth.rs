@@ -9,7 +9,7 @@ use rocketmq_client::{
 };
 use tokio::{
     runtime::Handle,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::Simulation;
@@ -53,11 +53,12 @@ impl Simulation<'_> {
                     .report(Violation::Neighbour, format!("{name} ends with {used:?}"));
             }
         }
+        self.churned.push((Instant::now(), topics));
         // Let the last consumers' long polls expire first.
         sleep(MINUTE).await;
         self.cluster.brokers().queues.retain(|queue, _| !queue.topic().contains("tenant-"));
         self.cluster.brokers().log.truncate(records);
-        // The client refreshes these routes for ten more minutes, which must not count as idle cost.
+        // These topics count as in use for ten more minutes, which must not count as idle cost.
         sleep(11 * MINUTE).await;
         self.begin_period();
     }
