@@ -4,6 +4,7 @@ use std::{io, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{Client, Message, ReceivedMessage, SendOptions, StartPosition};
 use rocketmq_tests::apache::{Cluster, run_java};
+use rocketmq_transport::test_support::LogSink;
 use tokio::time::timeout;
 
 use crate::{
@@ -14,9 +15,9 @@ use crate::{
 /// A record that Apache's decoder has read, in the order of `Traces.java`.
 type Record = Vec<String>;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
-    let cluster = cluster_for_consumers();
+    let (cluster, log) = (cluster_for_consumers(), LogSink::install());
     cluster.create_topic("traced", 1).expect("a running broker");
     let client = Client::builder().namesrv(&cluster.namesrv().to_string()).trace_topic("RMQ_SYS_TRACE_TOPIC");
     let client = client.build().expect("the settings are valid");
@@ -47,6 +48,8 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
     let (run, _) = tokio::join!(consumer.run(NonZeroUsize::MIN, process), end);
     run.expect("it was closed");
     client.shutdown(BUDGET).await;
+    let dropped = log.with_event("traces_dropped");
+    assert!(dropped.is_empty(), "{dropped:?}");
 
     let records = read(cluster, 8);
     let of = |kind: &str, id: &str| {
