@@ -80,7 +80,9 @@ impl TlsCluster {
         for broker in [ENCRYPTED, MUTUAL] {
             send(&client, broker).await.unwrap_or_else(|error| panic!("{error}"));
         }
-        let consumer = client.pull_consumer("readers", TOPIC).start(QueuePosition::Earliest);
+        // A consumer verifies each new connection, which a starved machine may not manage within a moment.
+        let reader = self.client_with(Some(identified()), TransportConfig::default());
+        let consumer = reader.pull_consumer("readers", TOPIC).start(QueuePosition::Earliest);
         let consumer = consumer.build().expect("the settings are valid");
         for _ in 0..2 {
             let received = timeout(BUDGET, consumer.receive()).await.expect("a message in time");
@@ -154,6 +156,10 @@ impl TlsCluster {
     fn client(&self, tls: Option<TlsConfig>) -> Client {
         let mut config = TransportConfig::default();
         config.max_idle = Duration::from_millis(100);
+        self.client_with(tls, config)
+    }
+
+    fn client_with(&self, tls: Option<TlsConfig>, mut config: TransportConfig) -> Client {
         config.connect_timeout = BUDGET;
         let builder = Client::builder().namesrv(&self.cluster.namesrv().to_string()).transport(config);
         let builder = tls.into_iter().fold(builder, ClientBuilder::tls);
