@@ -7,6 +7,7 @@ use rocketmq_tests::{
     any_consumer::AnyConsumer,
     apache::{Cluster, Member, wait_for},
 };
+use rocketmq_transport::test_support::LogSink;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -83,7 +84,7 @@ async fn a_stopped_broadcasting_member_skips_nothing_in_a_queue_that_has_moved()
 
 #[tokio::test]
 async fn running_members_repeat_nothing_in_a_queue_that_has_moved_and_keep_it_paused() {
-    let (cluster, folder) = (pair().lock().await, tempfile::tempdir().unwrap());
+    let (cluster, folder, log) = (pair().lock().await, tempfile::tempdir().unwrap(), LogSink::install());
     let members = [("moved-broadcast", Some(folder.path().join("file"))), ("moved-shared", None)];
     // A name server can miss a static topic that is created together with a member's retry topic.
     let members = members.map(|(name, file)| (name, one_queue(&cluster, name, Kind::Group), file));
@@ -105,6 +106,7 @@ async fn running_members_repeat_nothing_in_a_queue_that_has_moved_and_keep_it_pa
         member.shutdown(BUDGET).await;
     })
     .await;
+    assert!(log.with_event("final_commit_failed").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
