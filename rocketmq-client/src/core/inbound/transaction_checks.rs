@@ -191,7 +191,8 @@ impl TransactionCheckers {
         let (mut message, _room) = self.read(&header, request).await?;
         let with_checker =
             message.property(PRODUCER_GROUP).map_or_else(Vec::new, |group| self.of_group(group));
-        // The broker asks one producer in each round, so one that shuts down answers until its wait ends.
+        // The broker asks one producer in each round, so one that is shutting down still answers, for as long
+        // as its shutdown waits.
         let running = with_checker.iter().filter(|(_, checker)| !checker.member.is_stopped());
         let Some((check, checker)) = running.min_by_key(|(_, checker)| checker.member.is_closed()) else {
             let message_id = Excerpt::name(&header.message_id);
