@@ -12,6 +12,7 @@ use super::{
     error::{EmbeddedBrokerError, TopicError},
     faults::FaultSite,
     known_client::KnownClient,
+    schedule::kept_message,
     server::EmbeddedServer,
     state::{
         ClusterState,
@@ -167,11 +168,26 @@ impl EmbeddedBroker {
     }
 
     /// Returns the messages of `topic` in all queues of all brokers, in arrival order. The list is empty for
-    /// an unknown topic. Bodies are shared, not copied.
+    /// an unknown topic, and lacks the messages that are still [`delayed`](Self::delayed). Bodies are shared,
+    /// not copied.
     #[must_use]
     pub fn stored(&self, topic: &str) -> Vec<StoredMessage> {
         let shared = Arc::from(topic);
         self.state.store.messages(topic).iter().map(|message| self.stored_message(&shared, message)).collect()
+    }
+
+    /// Returns the messages for `topic` that wait for their timer or delay level, in the order in which they
+    /// are due. A message leaves this list when it is recalled, or moves to [`stored`](Self::stored).
+    ///
+    /// The properties show the delay. The queue id and the offset are those among all delayed messages, as in
+    /// the receipt of the send.
+    #[must_use]
+    pub fn delayed(&self, topic: &str) -> Vec<StoredMessage> {
+        let (shared, kept_in) = (Arc::from(topic), TopicName::of_delayed());
+        let _moving = self.state.moving.lock();
+        let scheduled = self.state.scheduled.of_topic(topic);
+        let kept = scheduled.iter().filter_map(|message| kept_message(&self.state, &kept_in, message));
+        kept.map(|message| self.stored_message(&shared, &message)).collect()
     }
 
     /// Waits until `topic` has at least `count` messages, and returns all that are [`stored`](Self::stored).
@@ -207,6 +223,9 @@ impl EmbeddedBroker {
 
     /// Replaces the faults injected into the servers at `site`. An empty list removes them. Connection faults
     /// only affect new connections.
+    ///
+    /// As at a real broker, a send that gets the status 10, 11 or 12 is stored. `code=310,answer=11` therefore
+    /// causes [`NotDurable`](crate::SendErrorKind::NotDurable).
     ///
     /// # Errors
     ///

@@ -30,7 +30,7 @@ use crate::{
         refusal::RequestRefusal,
         state::{BrokerNode, ClusterState, ServerRole},
     },
-    protocol::served::code,
+    protocol::{produce::send::SendStatus, served::code},
     runtime::sync::Mutex,
 };
 
@@ -154,6 +154,12 @@ impl Handler for ServerHandler {
             },
         };
         Some(handled.unwrap_or_else(Response::from))
+    }
+
+    /// A broker stores a message before it finds that the message is not durable.
+    fn is_partial_success(&self, request: &Command, status: Code) -> bool {
+        matches!(request.code(), code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE)
+            && SendStatus::of(status).is_some_and(|status| status != SendStatus::Stored)
     }
 
     fn connected(&self, remote: SocketAddr, client: ClientHandle) {

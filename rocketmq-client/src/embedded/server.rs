@@ -7,7 +7,7 @@ use std::{
 };
 
 use rocketmq_transport::{
-    ClientHandle, Command, Handler, Peer, Response, Server, ServerConfig, fault::FaultScript,
+    ClientHandle, Code, Command, Handler, Peer, Response, Server, ServerConfig, fault::FaultScript,
 };
 use tokio::sync::{Mutex, watch};
 
@@ -147,6 +147,10 @@ impl Handler for InterruptibleHandler {
             response = self.handler.handle(request, remote) => response,
             () = self.reached(|condition| condition == Condition::Stopped) => None,
         }
+    }
+
+    fn is_partial_success(&self, request: &Command, status: Code) -> bool {
+        self.handler.is_partial_success(request, status)
     }
 
     fn connected(&self, remote: SocketAddr, client: ClientHandle) {

@@ -69,7 +69,8 @@ pub enum RequestFault {
     Twice,
     /// Handle the request and respond with the wrong opaque.
     Opaque(WrongOpaque),
-    /// Send this response without handling the request.
+    /// Send this response without handling the request, unless the status is a
+    /// [partial success](crate::Handler::is_partial_success).
     Answer {
         /// The response code.
         code: Code,

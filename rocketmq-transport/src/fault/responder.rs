@@ -7,7 +7,10 @@ use tokio::time::sleep;
 
 use super::{definition::RequestFault, script::FaultScript};
 use crate::{
-    codec::{Command, command::Response},
+    codec::{
+        Command,
+        command::{Code, Response},
+    },
     server::{
         ClientHandle, Handler,
         responder::{Responder, Responses},
@@ -35,7 +38,14 @@ impl<H: Handler> Responder for FaultyResponder<H> {
             Some(RequestFault::Ignore) => return Responses::default(),
             Some(RequestFault::Answer { code, remark }) => {
                 let remark = Some(remark).filter(|remark| !remark.is_empty());
-                return Some(Response { code, remark, header: Box::new(()), body: Bytes::new() }).into();
+                if !self.handler.is_partial_success(&request, code) {
+                    return Some(Response { code, remark, header: Box::new(()), body: Bytes::new() }).into();
+                }
+                let with_status = |handled: Response| match handled.code {
+                    Code::SUCCESS => Response { code, remark, ..handled },
+                    _ => handled,
+                };
+                return self.handler.handle(request, remote).await.map(with_status).into();
             }
             _ => Responses::from(self.handler.handle(request, remote).await),
         };

@@ -3,7 +3,10 @@
 use std::{future::Future, net::SocketAddr};
 
 use super::client_handle::ClientHandle;
-use crate::codec::{Command, command::Response};
+use crate::codec::{
+    Command,
+    command::{Code, Response},
+};
 
 /// Handles the requests that a server receives.
 ///
@@ -25,6 +28,16 @@ pub trait Handler: Send + Sync + 'static {
     /// nothing if the request was one-way. The connection and its other requests continue. The panic message
     /// is left to the panic hook, since it may contain user data.
     fn handle(&self, request: Command, remote: SocketAddr) -> impl Future<Output = Option<Response>> + Send;
+
+    /// Whether `status` means that `request` was carried out, although with a shortfall. The default is
+    /// `false`.
+    ///
+    /// Only fault injection asks: if it has to respond with such a status, it handles the request first, and
+    /// keeps the fields of the response.
+    fn is_partial_success(&self, request: &Command, status: Code) -> bool {
+        let _ = (request, status);
+        false
+    }
 
     /// Called when the client at `remote` has connected, before its first request. `client` sends requests to
     /// it.

@@ -3,11 +3,15 @@
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
-    Certainty, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, Stage, StageClock, StartPosition,
+    Certainty, Client, Delay, EmbeddedBroker, FaultSite, Message, ReceivedMessage, SendErrorKind, Stage,
+    StageClock, StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
 
-use crate::support::pop_scenarios::{PATIENCE, build, next};
+use crate::support::{
+    pop_scenarios::{PATIENCE, build, next},
+    values::HOUR,
+};
 
 async fn send(broker: &EmbeddedBroker, message: Message) -> Client {
     steady_clock();
@@ -93,4 +97,33 @@ async fn the_parts_of_a_failure_are_at_the_root_of_the_crate() {
     let error = producer.send(order()).await.unwrap_err();
     assert_eq!((error.certainty(), error.stage()), (Certainty::Unknown, Stage::AwaitingResponse));
     let _: &StageClock = error.stage_clock();
+}
+
+#[tokio::test]
+async fn a_send_that_is_not_durable_is_stored_and_a_refused_one_is_not() {
+    for (status, is_stored) in [(10, true), (11, true), (12, true), (2, false)] {
+        let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.unwrap();
+        let producer = send(&broker, order()).await.producer("shop").attempts(1).build().unwrap();
+        let fault = format!("code=310,answer={status}").parse().unwrap();
+        broker.set_faults(FaultSite::EveryBroker, [fault]).unwrap();
+        let error = producer.send(order()).await.unwrap_err();
+        assert_eq!(matches!(error.kind(), SendErrorKind::NotDurable { .. }), is_stored, "{error}");
+        assert_eq!(broker.stored_count("orders"), 1 + usize::from(is_stored));
+    }
+}
+
+#[tokio::test]
+async fn a_timer_is_visible_until_it_is_due_or_recalled() {
+    let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.unwrap();
+    let timer = |body, delay| Message::new("orders", body).with_delay(Delay::After(delay));
+    let client = send(&broker, timer("later", 2 * HOUR)).await;
+    let producer = client.producer("shop").build().unwrap();
+    let receipt = producer.send(timer("sooner", HOUR)).await.unwrap();
+    producer.send(timer("due", Duration::from_millis(1))).await.unwrap();
+    broker.wait_for_stored("orders", 1, PATIENCE).await.unwrap();
+    let bodies = |topic| Vec::from_iter(broker.delayed(topic).into_iter().map(|message| message.body));
+    assert_eq!(bodies("orders"), ["sooner", "later"]);
+    assert!(bodies("other").is_empty());
+    producer.recall(receipt.recall_handle().unwrap()).await.unwrap();
+    assert_eq!(bodies("orders"), ["later"]);
 }

@@ -53,6 +53,11 @@ impl ScheduledMessages {
         self.messages.lock().iter().find(|(_, message)| matches(message)).map(|((due, ..), _)| *due)
     }
 
+    /// The messages for `topic`, in the order in which they are due.
+    pub(crate) fn of_topic(&self, topic: &str) -> Vec<ScheduledMessage> {
+        self.messages.lock().values().filter(|message| message.topic.as_str() == topic).cloned().collect()
+    }
+
     /// When the next message is due.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.messages.lock().first_key_value().map(|((due, ..), _)| *due)

@@ -60,6 +60,8 @@ Request faults:
   answer=CODE[:REMARK]   not handled, answered with this; REMARK is the rest of the text
   garbage[=BYTES]        handled, answered with bytes that are not a frame [default: 64]
 
+As at a real broker, a send that is answered with 10, 11 or 12 (not durable) is stored.
+
 Connection faults:
   connect=slow:MS        nothing is read for the first MS
   connect=refuse         connections are refused; without skip and times
