@@ -21,6 +21,7 @@ mod name_servers;
 pub(crate) mod options;
 mod ordered_sends;
 mod overload;
+mod permanent_errors;
 mod proxy_sends;
 mod queue_selectors;
 mod recalls;

@@ -155,6 +155,34 @@ impl MessageError {
     pub fn code_id(&self) -> &'static str {
         "RMQ-C01"
     }
+
+    /// Whether the content of one message is invalid, and not its topic, its batch or the producer's selector.
+    pub(crate) const fn is_about_content(&self) -> bool {
+        match self {
+            Self::BodyEmpty
+            | Self::BodyTooLarge { .. }
+            | Self::TagSeparator
+            | Self::Key { .. }
+            | Self::PropertyNameBlank
+            | Self::PropertyValueBlank { .. }
+            | Self::PropertySeparator { .. }
+            | Self::PropertyReserved { .. }
+            | Self::TransactionDelay { .. }
+            | Self::TransactionDispatch { .. }
+            | Self::NoRequest { .. }
+            | Self::PropertiesTooLong { .. }
+            | Self::LightQueueName
+            | Self::Dispatch { .. } => true,
+            Self::TopicBlank
+            | Self::TopicTooLong { .. }
+            | Self::TopicCharacter { .. }
+            | Self::TopicForbidden { .. }
+            | Self::BatchEmpty
+            | Self::BatchMessage { .. }
+            | Self::Batch { .. }
+            | Self::QueueSelection { .. } => false,
+        }
+    }
 }
 
 /// Checks the length of a body, of which `limit` bytes are allowed.

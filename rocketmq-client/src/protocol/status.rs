@@ -78,6 +78,13 @@ pub(crate) fn is_denial(code: Code, remark: &str) -> bool {
         && (code == code::NO_PERMISSION || is_access_refusal(remark))
 }
 
+/// Whether a status refuses a message for its size or its delay (`SendMessageProcessor`). The same code with
+/// another remark is about the topic's name or type.
+pub(crate) fn is_about_message(code: Code, remark: &str) -> bool {
+    code == code::MESSAGE_ILLEGAL
+        && [BODY_LIMIT, "timer message illegal"].iter().any(|text| remark.contains(text))
+}
+
 /// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has
 /// too many requests in flight (`NettyRemotingClient`, `NettyRemotingAbstract`). A broker's own exceptions
 /// begin with the name of their class.
@@ -93,7 +100,7 @@ pub(crate) fn smaller_batch(code: Code, remark: &str, bytes: usize) -> Option<us
         return Some(bytes / 2);
     }
     // Version 4 has this remark for any invalid message.
-    let (_, rest) = remark.split_once("msg body length limit ").filter(|_| code == code::MESSAGE_ILLEGAL)?;
+    let (_, rest) = remark.split_once(BODY_LIMIT).filter(|_| code == code::MESSAGE_ILLEGAL)?;
     rest.split_once('B')?.0.parse().ok().filter(|limit| *limit < bytes)
 }
 
@@ -164,6 +171,8 @@ const CLASSES: &[Row] = &[
     row(code::ILLEGAL_OPERATION, "", StatusClass::Rejected),
 ];
 
+/// Precedes `maxMessageSize` in the remark about a message that is too large.
+const BODY_LIMIT: &str = "msg body length limit ";
 /// In the remark of version 5 about a batch that exceeds `maxMessageSize` (`MessageExtEncoder`).
 pub(crate) const BATCH_TOO_LARGE: &str = "RuntimeException: message body size exceeded";
 /// The equivalent of [`BATCH_TOO_LARGE`] with DLedger (`DLedgerCommitLog`).

@@ -23,6 +23,7 @@ use crate::{
 ///
 /// [`certainty`](Self::certainty) covers all attempts: `Unknown` if a broker may have stored the message,
 /// else `Refused` if a broker or a local limit refused it, else `NotSent`.
+/// [`is_permanent`](Self::is_permanent) says whether a retry can help.
 ///
 /// The `Display` output shows the time spent in each stage, and the message id if the message may have been
 /// stored. It also includes each attempt's cause, so `source` returns `None`. Use [`kind`](Self::kind) and
@@ -41,6 +42,8 @@ pub(crate) struct SendReport {
     /// The position of the message in its batch.
     pub(crate) index: usize,
     pub(crate) bytes: usize,
+    /// Whether the requests carried a batch, so that a refusal may be about another message.
+    pub(crate) is_batch: bool,
     pub(crate) attempts: Attempts,
     /// The name servers that had not returned a route by the deadline.
     pub(crate) name_servers: Vec<PeerFailure>,
@@ -109,6 +112,30 @@ impl SendError {
     #[must_use]
     pub fn kind(&self) -> &SendErrorKind {
         &self.0.kind
+    }
+
+    /// Whether retrying alone cannot help: stop and alert, since someone has to change the message, a setting
+    /// or a permission. Examples are a message that is too large, a wrong secret, a topic that does not
+    /// exist, a feature that the broker lacks, and a producer that was shut down.
+    ///
+    /// Outages, overload, timeouts and a [paused key](SendErrorKind::KeyPaused) are not permanent.
+    ///
+    /// **This is no reason to drop the message**, because a wrong secret fails every message in this way. See
+    /// [`is_caused_by_message`](Self::is_caused_by_message).
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        self.0.kind.is_permanent()
+    }
+
+    /// Whether the message itself is at fault, so that it can be set aside while other messages continue: it
+    /// is too large or empty, has an invalid tag, key or property, or a delay that the broker does not allow.
+    /// Such an error is also [permanent](Self::is_permanent).
+    ///
+    /// Returns `false` if the cause may affect all messages, such as the credentials or the topic's name or
+    /// type, and if a batch has failed as a whole.
+    #[must_use]
+    pub fn is_caused_by_message(&self) -> bool {
+        !self.0.is_batch && self.0.kind.is_caused_by_message()
     }
 
     /// The stable identifier of the kind, as in `docs/errors.md`.

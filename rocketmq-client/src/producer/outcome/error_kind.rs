@@ -2,7 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
-use rocketmq_transport::{Certainty, Code, Command, Excerpt, FieldError, Refusal, TransportError};
+use rocketmq_transport::{
+    Certainty, Code, Command, Excerpt, FieldError, Refusal, TransportError, TransportErrorKind,
+};
 
 use crate::{
     cluster::routes::RouteError,
@@ -12,7 +14,7 @@ use crate::{
         code,
         operation::{self, ErrorStatus},
         produce::send::{SendRequest, SendResponse, SendStatus},
-        status::{StatusClass, is_denial},
+        status::{StatusClass, is_about_message, is_denial},
     },
 };
 
@@ -154,6 +156,44 @@ impl SendErrorKind {
     /// Whether a broker's access control has denied the send.
     pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Answer { code, remark } if is_denial(*code, remark))
+    }
+
+    /// See [`SendError::is_permanent`](crate::SendError::is_permanent).
+    pub(super) fn is_permanent(&self) -> bool {
+        match self {
+            Self::InvalidMessage(_) | Self::Unsupported(_) | Self::Closed => true,
+            Self::Route(error) => error.is_permanent(),
+            Self::Answer { code, remark } => {
+                matches!(StatusClass::of(*code, remark), StatusClass::Rejected | StatusClass::Disabled)
+            }
+            Self::Transport(error) => match error.kind() {
+                TransportErrorKind::TooLarge(_)
+                | TransportErrorKind::InvalidRequest(_)
+                | TransportErrorKind::Closed => true,
+                kind => kind.is_permanent(),
+            },
+            // A queue is also missing from the route while its broker restarts.
+            Self::NoSuchQueue(_)
+            | Self::DeadlineExpired
+            | Self::QueueSaturated(_)
+            | Self::UnreadableAnswer(_)
+            | Self::KeyPaused { .. }
+            | Self::Interrupted
+            | Self::Superseded
+            | Self::BrokerAbsent { .. }
+            | Self::NotDurable { .. }
+            | Self::AwaitingDurability { .. } => false,
+        }
+    }
+
+    /// Whether the content of the request is at fault. `false` in doubt, since callers may drop the message.
+    pub(super) fn is_caused_by_message(&self) -> bool {
+        match self {
+            Self::InvalidMessage(error) => error.is_about_content(),
+            Self::Answer { code, remark } => is_about_message(*code, remark),
+            Self::Transport(error) => matches!(error.kind(), TransportErrorKind::TooLarge(_)),
+            _ => false,
+        }
     }
 
     /// The certainty of a send that failed before its first attempt.

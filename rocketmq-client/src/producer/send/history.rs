@@ -8,7 +8,10 @@ use std::{mem, num::NonZeroUsize};
 use rocketmq_transport::{Stage, StageClock};
 use tokio::time::Instant;
 
-use super::{exchange::StoredResponse, spec::SendSpec};
+use super::{
+    exchange::StoredResponse,
+    spec::{MessageKind, SendSpec},
+};
 use crate::{
     cluster::routes::LookupError,
     error::operation::PeerFailure,
@@ -192,6 +195,7 @@ impl History {
             message_id: spec.message_id,
             index: 0,
             bytes: self.compressed_bytes.map_or(spec.message.body().len(), NonZeroUsize::get),
+            is_batch: spec.kind == MessageKind::Batch,
             attempts: self.attempts.clone(),
             name_servers: mem::take(&mut self.name_servers).into(),
             announced,
