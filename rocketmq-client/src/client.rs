@@ -399,11 +399,14 @@ impl ClientBuilder {
     /// absent from a topic's route, as it is during a restart. Default 10 minutes. With zero, keys move at
     /// once, as in the Java client, which breaks their order.
     ///
-    /// Meanwhile, sends with that broker's keys wait for it, and fail at their timeout with
-    /// [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). The time counts from the first
-    /// route without the broker. At the first lookup after it, the broker counts as removed and the keys
-    /// move. They move at once if the route gains a broker, a queue count changes, or the broker is listed
-    /// without write permission.
+    /// Meanwhile, sends with that broker's keys wait until it has been absent for their timeout, and then fail
+    /// with [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). They continue at a master
+    /// whose connection is still open, for up to two minutes.
+    ///
+    /// The time counts from the client's first route without the master, which can be its very first route if
+    /// that lists a replica. At the first lookup after it, the broker counts as removed and the keys move.
+    /// They move at once if the route gains a broker, a queue count changes, or the broker is listed without
+    /// write permission.
     pub const fn key_hold(mut self, time: Duration) -> Self {
         self.0.key_hold = time;
         self

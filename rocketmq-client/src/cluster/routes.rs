@@ -6,6 +6,7 @@
 //! [`Routes`] reads the cache in `cache`, waits for a lookup in `find` and `whole`, and renews a route in
 //! `refresh`.
 
+mod absences;
 mod cache;
 mod error;
 mod find;
@@ -24,6 +25,7 @@ mod unusable;
 mod whole;
 
 pub(crate) use self::{
+    absences::HeldBroker,
     cache::{Routes, StaleRoute},
     error::{FailureList, LookupError},
     key_hold::DEFAULT_KEY_HOLD,

@@ -19,7 +19,9 @@ use super::{
     handle::Producer,
     outcome::{attempts::Attempts, error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
     policy::options::SendOptions,
-    send::{history::History, observed::ObservedSend, payload, routing, spec::SendSpec},
+    send::{
+        history::History, observed::ObservedSend, payload, route_outage::on_outage, routing, spec::SendSpec,
+    },
     state::{
         ProducerState,
         batch::{BatchEntry, BatchSlot},
@@ -30,8 +32,11 @@ use super::{
     },
 };
 use crate::{
-    cluster::{brokers::send_window::HEADER_BYTES, routes::PublishRoute},
-    message::Message,
+    cluster::{
+        brokers::send_window::HEADER_BYTES,
+        routes::{HeldBroker, PublishRoute, StaleRoute},
+    },
+    message::{Message, queue::MessageQueue},
     protocol::produce::batch,
 };
 
@@ -104,8 +109,12 @@ impl Producer {
     /// # Errors
     ///
     /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
-    /// producer was shut down. The message is then not submitted, and no key is paused.
-    /// [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
+    /// producer was shut down. It also fails at once if the broker of its key has been
+    /// [absent](SendErrorKind::BrokerAbsent) for longer than `timeout`.
+    ///
+    /// The message is then not submitted, and **its key is not paused**. To keep the order, submit no later
+    /// message of that key before this one. [`SendError::message`] returns the message, as it does when the
+    /// [`PendingSend`] fails.
     ///
     /// # Cancel safety
     ///
@@ -214,8 +223,20 @@ enum Wait {
     Window(FullWindow),
     /// The capacity for messages whose broker is stalled.
     StalledPermit,
+    /// The lookup that shows whether its broker is still absent.
+    Lookup,
     /// Memory, its route, or its key's earlier messages in another queue.
     Other,
+}
+
+/// What becomes of a message, by the state of its key's broker.
+enum Admission {
+    Accept,
+    /// It is accepted, but may not use the capacity of healthy brokers.
+    Stalled,
+    AfterLookup,
+    /// It would only fail and pause its key.
+    Refuse(SendErrorKind),
 }
 
 /// The capacity that a call has taken, and hands over to its message.
@@ -231,9 +252,12 @@ impl<'p> Submission<'p> {
         let producer = self.producer;
         let batcher = &self.producer.batcher;
         let size = batch::size_bound(&message);
-        let mut permits = Permits { memory: Some(batcher.permits.take(size).await), stalled: None };
+        let mut permits = Permits { memory: None, stalled: None };
         let mut places = WaitPlaces::default();
         loop {
+            if permits.memory.is_none() {
+                permits.memory = Some(batcher.permits.take(size).await);
+            }
             let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
                 Some(route) => route,
                 None => {
@@ -255,10 +279,19 @@ impl<'p> Submission<'p> {
                     // Hold nothing that the messages for healthy brokers need.
                     (places, permits.memory) = (WaitPlaces::default(), None);
                     permits.stalled = Some(batcher.stalled_permits.take(size).await);
-                    permits.memory = Some(batcher.permits.take(size).await);
+                    continue;
+                }
+                Wait::Lookup => {
+                    places = WaitPlaces::default();
+                    let stale = StaleRoute { topic: message.shared_topic(), route: &route, queue: None };
+                    producer.client.routes.settled(stale).await;
                     continue;
                 }
                 Wait::Window(window) => {
+                    if let FullWindow::Queue(_) = window {
+                        // The queue's broker may have frozen, and other queues need the memory.
+                        permits.memory = None;
+                    }
                     if places.advance(window).await == Advance::TryAgain {
                         continue;
                     }
@@ -321,12 +354,18 @@ impl<'p> Submission<'p> {
                 return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
             }
         };
+        let is_stalled = match queue.as_ref().map_or(Admission::Accept, |it| self.admission(route, it, now)) {
+            Admission::Accept => false,
+            Admission::Stalled => true,
+            Admission::AfterLookup => return Err(Box::new((message, Wait::Lookup))),
+            Admission::Refuse(kind) => return Ok(Err(self.refuse(message, Stage::Route, kind))),
+        };
         let mut entry =
             BatchEntry::new(message, now, RequestDeadline::from(now, producer.settings.timeout), in_progress);
         entry.span.clone_from(&self.span);
         let header = if joining == Joining::SubmittedAlone { HEADER_BYTES } else { 0 };
         entry.charge = u32::try_from(entry.size + header).unwrap_or(u32::MAX);
-        if queue.as_ref().is_some_and(|queue| producer.client.brokers.is_stalled(route, queue, now)) {
+        if is_stalled {
             // Do not let a stalled broker fill the link window or the memory that all brokers share.
             (entry.charge, entry.is_stalled) = (0, true);
             permits.stalled = permits.stalled.take().or_else(|| batcher.stalled_permits.try_take(entry.size));
@@ -359,6 +398,26 @@ impl<'p> Submission<'p> {
             }
         }
         Ok(Ok(PendingSend(slot)))
+    }
+
+    #[inline]
+    fn admission(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> Admission {
+        let ProducerState { settings, client, .. } = &**self.producer;
+        if !client.brokers.is_stalled(route, queue, now) {
+            return Admission::Accept;
+        }
+        let patience = on_outage(settings.when_unreachable, settings.attempts).patience(settings.timeout);
+        if !route.is_held(queue) {
+            return Admission::Stalled;
+        }
+        match client.routes.held_broker(queue, patience, now) {
+            HeldBroker::Running(earlier) => self.admission(&earlier, queue, now),
+            HeldBroker::Awaited(_) => Admission::Stalled,
+            HeldBroker::Doubtful => Admission::AfterLookup,
+            HeldBroker::Overdue => {
+                Admission::Refuse(SendErrorKind::BrokerAbsent { broker: queue.shared_broker().clone() })
+            }
+        }
     }
 
     #[cold]

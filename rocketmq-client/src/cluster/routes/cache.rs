@@ -281,4 +281,4 @@ impl Routes {
 
 /// How recently an unlisted broker must have responded to count as running. A running broker responds to a
 /// heartbeat every 30 s, and name servers drop a silent broker after 120 s.
-const HEARD_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(60);

@@ -11,9 +11,8 @@ use super::{
     error::{LookupError, RouteError, RouteErrorKind, has_no_route},
     lookup::{FoundRoute, Lookup, LookupOutcome, LookupTask, Progress},
     moved_keys::check_keys,
-    name_servers::HEDGE_DELAY,
     publish::PublishRoute,
-    topic::CachedTopic,
+    topic::{CachedTopic, MAX_STALE_WAIT},
     unreported::log_cancelled_wait,
 };
 use crate::{
@@ -263,7 +262,13 @@ impl Routes {
             if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
                 cached.unlisted.update(old, &found.route, &self.0.servers.transport);
             }
-            has_changed = cached.settle(&mut outcome, self.0.key_hold, Instant::now());
+            let now = Instant::now();
+            // The addresses in a route that was not kept fresh may have changed hands.
+            let fresh = old.as_ref().filter(|_| now < cached.fresh_until);
+            has_changed = cached.settle(topic, &mut outcome, self.0.key_hold, now);
+            if let Ok(FoundRoute { route, publish: Ok(new), .. }) = &outcome {
+                cached.absences.update(fresh, new, route, &self.0.servers.transport, now);
+            }
             if cached.route.is_none() {
                 topics.remove(topic);
             }
@@ -323,6 +328,3 @@ fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError>
 
 /// How long the first lookup of a topic may last before the default topic is asked for as well.
 const DEFAULT_TOPIC_DELAY: Duration = Duration::from_millis(400);
-/// How long a caller with a stale route waits for the lookup: enough for one name server that does not
-/// respond, and the response of the next one.
-pub(super) const MAX_STALE_WAIT: Duration = HEDGE_DELAY.saturating_mul(2);

@@ -4,26 +4,34 @@
 //! A key selects its queue by the number of queues, so most keys would move if a restarting broker were left
 //! out, and move back a minute later. The hold has an end, because a process that starts after the removal of
 //! a broker cannot know it, and would disagree with older processes for good.
+//!
+//! A route keeps the queues of a broker as long as a replica is registered. A process that starts then holds
+//! them too.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::key_layout::{KeyBroker, KeyLayout};
+use super::{
+    key_layout::{KeyBroker, KeyLayout},
+    publish::layout_with_all_masters,
+};
 use crate::protocol::route::TopicRoute;
 
 /// The layout by which the keys of one topic select, and since when its absent brokers are missed.
 #[derive(Debug, Default)]
 pub(super) struct KeyHold {
-    layout: KeyLayout,
+    /// `None` until the first route.
+    layout: Option<KeyLayout>,
     absent_since: BTreeMap<Arc<str>, Instant>,
 }
 
 impl KeyHold {
-    /// Takes in a new `route`, whose own layout is `listed`. Returns the layout that keys use in its place,
-    /// if a broker has been absent for less than `limit`.
+    /// Takes in a new `route` of `topic`, whose own layout is `listed`. Returns the layout that keys use in
+    /// its place, if a broker has been absent for less than `limit`.
     pub(super) fn update(
         &mut self,
+        topic: &Arc<str>,
         route: &TopicRoute,
         listed: &KeyLayout,
         limit: Duration,
@@ -34,24 +42,25 @@ impl KeyHold {
             *self = Self::default();
             return None;
         }
-        let is_known = |new: &KeyBroker| self.layout.named(new.name()).is_some_and(|it| it.selects_like(new));
+        let layout = self.layout.get_or_insert_with(|| layout_with_all_masters(topic, route));
+        let is_known = |new: &KeyBroker| layout.named(new.name()).is_some_and(|it| it.selects_like(new));
         // An operator has fixed the layout, or has changed it in a way that moves the keys anyway.
         let is_chosen =
             listed.is_static() || route.order().is_some() || !listed.brokers().iter().all(is_known);
-        let missing = self.layout.brokers().iter().filter(|known| listed.named(known.name()).is_none());
+        let missing = layout.brokers().iter().filter(|known| listed.named(known.name()).is_none());
         self.absent_since = missing
             .filter(|known| !is_chosen && is_absent(known, route))
             .map(|known| (known.name().clone(), self.absent_since.get(known.name()).copied().unwrap_or(now)))
             .filter(|(_, since)| now.saturating_duration_since(*since) < limit)
             .collect();
         if self.absent_since.is_empty() {
-            self.layout = listed.clone();
+            *layout = listed.clone();
             return None;
         }
         let stays =
             |it: &KeyBroker| listed.named(it.name()).is_some() || self.absent_since.contains_key(it.name());
-        self.layout = self.layout.filtered(stays);
-        Some(&self.layout)
+        *layout = layout.filtered(stays);
+        Some(layout)
     }
 }
 

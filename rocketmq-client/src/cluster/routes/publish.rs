@@ -295,6 +295,20 @@ impl PublishRoute {
     }
 }
 
+/// The layout that keys would have if each broker with only replicas in `route` had its master.
+pub(super) fn layout_with_all_masters(topic: &Arc<str>, route: &TopicRoute) -> KeyLayout {
+    let brokers =
+        writable(route, |queues| queues.write_queue_nums).into_iter().filter_map(|(name, queues)| {
+            let master = match master(route.broker_datas.iter().find(|broker| broker.broker_name == name)) {
+                Ok(master) => Some(master),
+                Err(BrokerDefect::NoMaster { .. }) => None,
+                Err(_) => return None,
+            };
+            Some(KeyBroker { first: MessageQueue::new(topic.clone(), name, 0), queues: queues.ok()?, master })
+        });
+    KeyLayout::new(brokers.collect(), route, None)
+}
+
 /// The writable queues of each broker, in the order in which sends use them. An error if the broker has none.
 type BrokerQueues<'a> = Vec<(&'a str, Result<QueueNumbers, BrokerDefect>)>;
 

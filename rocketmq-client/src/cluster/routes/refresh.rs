@@ -8,9 +8,8 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     cache::{Routes, StaleRoute},
     error::{LookupError, RouteError},
-    find::MAX_STALE_WAIT,
     publish::PublishRoute,
-    topic::{CachedTopic, MIN_REFRESH, REFRESH_STEP},
+    topic::{CachedTopic, MAX_STALE_WAIT, MIN_REFRESH, REFRESH_STEP},
 };
 use crate::runtime::{
     futures::{BoxFuture, boxed},

@@ -9,10 +9,12 @@ use rocketmq_transport::with_jitter;
 use tokio::time::Instant;
 
 use super::{
+    absences::Absences,
     error::RouteError,
     key_hold::KeyHold,
     key_layout::KeyLayout,
     lookup::{Lookup, LookupOutcome, LookupTask},
+    name_servers::HEDGE_DELAY,
     publish::{PublishRoute, TurnCounter},
     unlisted::UnlistedMasters,
 };
@@ -27,12 +29,15 @@ pub(super) struct CachedTopic {
     pub(super) found_at: Instant,
     pub(super) unlisted: UnlistedMasters,
     key_hold: KeyHold,
+    pub(super) absences: Absences,
     /// The writable queues. `None` if the topic is closed for writing. A transient fault keeps the previous
     /// queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
     /// The error of the last finished lookup, if it failed.
     pub(super) failure: Option<RouteError>,
     pub(super) turns: TurnCounter,
+    /// When the last lookup has ended, with any outcome.
+    checked_at: Instant,
     /// When the route was last requested.
     pub(super) used: Instant,
     /// Until when sends use the route without a lookup.
@@ -55,9 +60,11 @@ impl CachedTopic {
             found_at: now,
             unlisted: UnlistedMasters::default(),
             key_hold: KeyHold::default(),
+            absences: Absences::default(),
             publish: None,
             failure: None,
             turns: Arc::new(AtomicU64::new(fastrand::u64(..))),
+            checked_at: now,
             used: now,
             fresh_until: now,
             refresh_at: now,
@@ -70,6 +77,13 @@ impl CachedTopic {
     /// The lookup in flight.
     pub(super) fn in_flight(&self) -> Option<&Lookup> {
         self.lookup.as_ref().filter(|lookup| lookup.is_in_flight())
+    }
+
+    /// Whether the route is too old to fail a send by, and the lookup in flight is worth a wait. A steady load
+    /// keeps the route young, so it never waits, even if the name servers are slow or down.
+    pub(super) fn is_being_checked(&self, now: Instant) -> bool {
+        self.checked_at + 2 * MAX_REQUEST_PAUSE < now
+            && self.in_flight().is_some_and(|lookup| now < lookup.began + MAX_STALE_WAIT)
     }
 
     /// Creates a lookup. No other lookup may be in flight. The caller spawns the task after releasing the
@@ -111,7 +125,14 @@ impl CachedTopic {
     /// Updates the entry with a lookup's outcome, and returns whether the writable brokers or the queues of
     /// keys changed. If not, `outcome` is given the existing `Arc`, because sends detect a new route by
     /// pointer comparison. Keys wait up to `key_hold` for an absent broker.
-    pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, key_hold: Duration, now: Instant) -> bool {
+    pub(super) fn settle(
+        &mut self,
+        topic: &Arc<str>,
+        outcome: &mut LookupOutcome,
+        key_hold: Duration,
+        now: Instant,
+    ) -> bool {
+        self.checked_at = now;
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER - REFRESH_STEP);
         self.failure = outcome.as_ref().err().cloned();
@@ -120,7 +141,7 @@ impl CachedTopic {
         self.found_at = now;
         let no_queues = KeyLayout::default();
         let listed = found.publish.as_ref().map_or(&no_queues, |new| new.keys());
-        if let Some(held) = self.key_hold.update(&found.route, listed, key_hold, now)
+        if let Some(held) = self.key_hold.update(topic, &found.route, listed, key_hold, now)
             && let Ok(new) = &mut found.publish
         {
             *new = Arc::new(new.with_keys(held.clone()));
@@ -145,9 +166,10 @@ impl CachedTopic {
             || now < self.used + MAX_UNUSED && self.publish.as_ref().is_some_and(|route| route.has_keys())
     }
 
-    /// Lets keys select by the next route, whichever brokers it lacks.
+    /// Lets keys select by the next route, as in a process that has just started.
     pub(super) fn forget_key_layout(&mut self) {
         self.key_hold = KeyHold::default();
+        self.absences = Absences::default();
     }
 
     /// Whether the topic was used recently.
@@ -174,6 +196,9 @@ pub(crate) const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITT
 /// The maximum age of a route that a send uses without a lookup. It spans two refresh intervals, so only
 /// topics without periodic lookups exceed it.
 const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
+/// How long a caller with a stale route waits for the lookup: enough for one name server that does not
+/// respond, and the response of the next one.
+pub(super) const MAX_STALE_WAIT: Duration = HEDGE_DELAY.saturating_mul(2);
 /// How long after its last use a topic without sharding keys is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.
@@ -213,7 +238,7 @@ mod tests {
     /// Looks `topic` up at `now` with this `outcome`. Returns whether the brokers have changed.
     fn look_up(topic: &mut CachedTopic, mut outcome: LookupOutcome, now: Instant) -> bool {
         drop(topic.look_up(now));
-        topic.settle(&mut outcome, Duration::ZERO, now)
+        topic.settle(&"t".into(), &mut outcome, Duration::ZERO, now)
     }
 
     #[test]

@@ -145,13 +145,15 @@ impl HealthMonitor {
     /// store messages durably.
     #[inline]
     pub(crate) fn is_stalled(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> bool {
+        let latencies = route.latencies(&self.0.sends);
         let is_stalled = |index: usize| {
             let broker = &route.brokers()[index];
-            route.latencies(&self.0.sends)[index].durability.is_lacking()
+            latencies[index].durability.is_lacking()
                 || self.0.table.lock().health(broker.name(), &broker.master, now) == Health::Unreachable
         };
-        route.is_held(queue)
-            || !self.0.is_all_healthy.load(Ordering::Relaxed) && route.position(queue).is_some_and(is_stalled)
+        let may_be_stalled = !self.0.is_all_healthy.load(Ordering::Relaxed)
+            || latencies.iter().any(|latency| latency.durability.is_lacking());
+        route.is_held(queue) || may_be_stalled && route.position(queue).is_some_and(is_stalled)
     }
 
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.

@@ -117,10 +117,10 @@ impl<'s> Execution<'s> {
         }
         if let Some(missing) = self.routing.missing_queue() {
             let Self { spec, payload, routing, history, permit, .. } = self;
-            if routing.is_held(&missing) {
-                boxed(Parking { spec, permit, payload, routing, history }.until_listed(missing)).await?;
-            } else {
+            if !routing.is_held(&missing) {
                 boxed(routing.find_queue(missing, history)).await?;
+            } else if !routing.use_unlisted(&missing, history.now()) {
+                boxed(Parking { spec, permit, payload, routing, history }.until_listed()).await?;
             }
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
@@ -170,6 +170,11 @@ impl<'s> Execution<'s> {
             if is_connection_doubtful(spec, latency, pick.health, history) {
                 boxed(check_connection(spec, &latency.broker.peer, history)).await;
             }
+            if routing.leave_unlisted(history.now())? {
+                boxed(Parking { spec, permit, payload, routing, history }.until_listed()).await?;
+                continue;
+            }
+            let latency = &routing.latencies()[pick.index];
             let is_probe = latency.durability.is_lacking() && spec.needs_durability();
             if is_probe && !latency.durability.begin_probe(history.now()) {
                 if rival.is_some() {

@@ -19,7 +19,6 @@ use super::{
     wait_queues::wait_for_permit,
 };
 use crate::{
-    message::queue::MessageQueue,
     producer::{
         outcome::error_kind::SendErrorKind, policy::select::TriedBrokers, state::permits::SendPermit,
     },
@@ -36,13 +35,22 @@ pub(super) struct Parking<'a, 's> {
 }
 
 impl<'s> Parking<'_, 's> {
-    /// Waits until the route has the `missing` queue of the send's key, or the key has moved.
-    pub(super) async fn until_listed(mut self, missing: MessageQueue) -> Result<(), SendErrorKind> {
-        let Some(_room) = self.park() else {
-            return Err(SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() });
+    /// Waits until the route has the queue of the send's key, or the key has moved.
+    pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
+        let Some(missing) = self.routing.missing_queue() else { return Ok(()) };
+        let room = self.park();
+        let waited = match room {
+            Some(_) => self.routing.wait_for_held_queue(self.history).await,
+            None => Err(SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() }),
         };
-        self.routing.wait_for_held_queue(self.history).await?;
-        self.unpark().await
+        match waited {
+            Ok(()) => self.unpark().await,
+            // This kind says that nothing was sent.
+            Err(SendErrorKind::BrokerAbsent { .. }) if !self.history.attempts().is_empty() => {
+                Err(self.history.last_failure())
+            }
+            Err(kind) => Err(kind),
+        }
     }
 
     /// Waits until a broker that the send may use has recovered, or is due for a probe.

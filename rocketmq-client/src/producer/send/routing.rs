@@ -7,21 +7,24 @@
 //! broker says that it is not responsible. If no other broker is left, the send backs off, and a new route
 //! ends that backoff early.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use rocketmq_transport::Stage;
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, sleep_until},
+};
 
 use super::{
     history::History,
-    route_outage::{OnOutage, across_outage, on_outage},
+    route_outage::{across_outage, on_outage},
     spec::{MessageKind, SendSpec},
 };
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
         brokers::latency::{BrokerLatency, is_much_faster},
-        routes::{PublishRoute, StaleRoute},
+        routes::{HeldBroker, PublishRoute, StaleRoute},
     },
     core::health::Health,
     message::queue::MessageQueue,
@@ -39,6 +42,8 @@ use crate::{
 pub(super) struct Routing<'s> {
     spec: &'s SendSpec<'s>,
     route: Arc<PublishRoute>,
+    /// Set while `route` is an earlier one, which leads to a running broker that this one lacks.
+    listed: Option<Arc<PublishRoute>>,
     /// The only queue that may be used: the caller's choice, or that of the sharding key or lite topic.
     queue: Option<MessageQueue>,
     /// The send's position in the round-robin order of the queues.
@@ -90,7 +95,7 @@ impl<'s> Routing<'s> {
             (None, Some(broker)) => route.turn_of(broker),
             (None, None) => route.take_turn(),
         };
-        Ok(Self { spec, route, queue, turn, is_suspect: false })
+        Ok(Self { spec, route, listed: None, queue, turn, is_suspect: false })
     }
 
     pub(super) fn route(&self) -> &PublishRoute {
@@ -124,9 +129,32 @@ impl<'s> Routing<'s> {
         (self.spec.queue.is_none() || self.spec.is_ordered()) && self.route.is_held(missing)
     }
 
-    /// Waits until the broker of the send's key is back in the route, or the key has moved.
+    /// Switches to an earlier route, if the broker of the `held` queue still runs. Returns whether it does.
+    #[cold]
+    pub(super) fn use_unlisted(&mut self, held: &MessageQueue, now: Instant) -> bool {
+        let HeldBroker::Running(earlier) = self.held_broker(held, now) else { return false };
+        self.listed = Some(mem::replace(&mut self.route, earlier));
+        true
+    }
+
+    /// Ends [`use_unlisted`](Self::use_unlisted) if the broker is listed again, or if a request would have to
+    /// dial it. Returns whether the route has changed.
+    #[inline]
+    pub(super) fn leave_unlisted(&mut self, now: Instant) -> Result<bool, SendErrorKind> {
+        let (Some(listed), Some(queue)) = (&self.listed, &self.queue) else { return Ok(false) };
+        if let HeldBroker::Running(_) = self.held_broker(queue, now) {
+            return Ok(false);
+        }
+        let stale = StaleRoute { route: listed, queue: None, ..self.stale() };
+        let latest = self.spec.producer.client.routes.replacement(&stale);
+        *self = Self::new(self.spec, latest.unwrap_or_else(|| Arc::clone(listed)))?;
+        Ok(true)
+    }
+
+    /// Waits until the broker of the send's key is back in the route, or the key has moved. Fails at the
+    /// deadline, or once the broker has been absent for the send's timeout.
     pub(super) async fn wait_for_held_queue(&mut self, history: &mut History) -> Result<(), SendErrorKind> {
-        let SendSpec { producer, deadline, when_unreachable, attempts, .. } = *self.spec;
+        let SendSpec { producer, deadline, .. } = *self.spec;
         let routes = &producer.client.routes;
         history.enter(Stage::Route);
         while let Some(missing) = self.missing_queue() {
@@ -135,11 +163,14 @@ impl<'s> Routing<'s> {
             }
             // A route without the queue matters too, since it may end the hold.
             let stale = StaleRoute { queue: None, ..self.stale() };
+            let broker = self.held_broker(&missing, history.now());
             let renewed = async {
-                routes.request_refresh(stale.topic);
-                match on_outage(when_unreachable, attempts) {
-                    OnOutage::Wait => Some(routes.renewed(stale, deadline).await),
-                    OnOutage::Fail => routes.settled(stale).await,
+                // A caller that retries at once must leave its thread to the lookup.
+                consume_budget().await;
+                match broker {
+                    HeldBroker::Awaited(end) => until(end, routes.renewed(stale, deadline)).await,
+                    HeldBroker::Doubtful => routes.settled(stale).await,
+                    HeldBroker::Running(_) | HeldBroker::Overdue => routes.replacement(&stale),
                 }
             };
             let route = history.wait(self.spec, until(deadline.at(), renewed)).await?.flatten();
@@ -147,6 +178,12 @@ impl<'s> Routing<'s> {
             *self = Self::new(self.spec, route.ok_or_else(absent)?)?;
         }
         Ok(())
+    }
+
+    fn held_broker(&self, queue: &MessageQueue, now: Instant) -> HeldBroker {
+        let SendSpec { producer, deadline, when_unreachable, attempts, .. } = *self.spec;
+        let patience = on_outage(when_unreachable, attempts).patience(deadline.budget());
+        producer.client.routes.held_broker(queue, patience, now)
     }
 
     /// The queue for the next attempt. `None` if no broker may be used.

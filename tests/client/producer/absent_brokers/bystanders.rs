@@ -1,0 +1,136 @@
+//! A broker's outage stops only the messages that need that broker.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rocketmq_client::{Producer, ProducerBuilder, SendOptions, WhenUnreachable};
+use rocketmq_transport::{Limit, RequestDeadline, test_support::LogSink};
+use tokio::time::{Instant, sleep};
+
+use super::{assert_absent, keyed, route, route_with, started};
+use crate::{
+    producer::ordered_sends::batches_of,
+    support::{
+        network::{MS, ROUTE, Reply},
+        values::SECOND,
+    },
+};
+
+/// How long a send with `key` waits until it fails for its absent broker.
+async fn wait_of(producer: &Producer, key: u8) -> Duration {
+    let error = producer.send(keyed(key)).await.expect_err("the broker is absent");
+    assert_absent(&error);
+    error.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_wait_until_their_own_broker_has_been_absent_for_their_timeout() {
+    let (producer, servers) = started(|it| it).await;
+    servers.change(route("ac")).await;
+    let later = async {
+        sleep(2 * SECOND).await;
+        wait_of(&producer, 1).await
+    };
+    assert_eq!(tokio::join!(wait_of(&producer, 1), later), (3 * SECOND, SECOND));
+    assert_eq!(wait_of(&producer, 1).await, Duration::ZERO);
+    servers.change(route("a")).await;
+    assert_eq!([wait_of(&producer, 1).await, wait_of(&producer, 2).await], [Duration::ZERO, 3 * SECOND]);
+
+    let mut patient = SendOptions::default();
+    patient.deadline = Some(RequestDeadline::after(120 * SECOND));
+    let sent = tokio::join!(producer.send_with(keyed(1), patient), servers.list(route("abc"))).0;
+    assert_eq!(sent.unwrap().broker(), "b");
+    servers.change(route("ac")).await;
+    assert_eq!(wait_of(&producer, 1).await, 3 * SECOND, "this is another absence");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_at_once_floods_nothing_and_waits_for_no_name_server() {
+    let configured = route_with("ac", |it| it["orderTopicConf"] = "a:1;b:1;c:1".into());
+    let Reply::Body(_, body) = route("ac") else { unreachable!() };
+    for (absent, later) in
+        [(configured, configured), (route("ac"), Reply::Body(300 * MS, body)), (route("ac"), Reply::Silence)]
+    {
+        let (producer, servers) = started(|it| it).await;
+        servers.change(absent).await;
+        wait_of(&producer, 1).await;
+        servers.route.set(later);
+        let (log, lookups) = (LogSink::install(), servers.name_server.count(ROUTE));
+        for _ in 0..500 {
+            assert_eq!(wait_of(&producer, 1).await, Duration::ZERO, "{later:?}");
+            assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
+            sleep(40 * MS).await;
+        }
+        let lookups = servers.name_server.count(ROUTE) - lookups;
+        let lines = log.lines().iter().filter(|line| format!("{line:?}").contains("RMQ-C27")).count();
+        assert!(lookups <= 25 && (1..=20).contains(&lines), "{lookups} lookups, {lines} lines in 20 s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rare_message_does_not_fail_for_an_absence_that_has_ended() {
+    for submits in [false, true] {
+        let (producer, servers) = started(|it| it).await;
+        servers.change(route("ac")).await;
+        wait_of(&producer, 1).await;
+        servers.route.set(route("abc"));
+        sleep(5 * SECOND).await;
+        let sent = match submits {
+            true => producer.submit(keyed(1)).await.unwrap().await,
+            false => producer.send(keyed(1)).await,
+        };
+        assert_eq!(sent.unwrap().broker(), "b");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn submit_refuses_without_a_pause_and_a_message_that_it_has_accepted_pauses_its_key() {
+    let (producer, servers) = started(|it| it).await;
+    servers.change(route("ac")).await;
+    assert_absent(&producer.submit(keyed(4)).await.unwrap().await.unwrap_err());
+    assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
+    assert_eq!(Vec::from_iter(producer.paused_keys().iter().map(|paused| &*paused.key)), ["4"]);
+    servers.change(route("abc")).await;
+    producer.submit(keyed(1)).await.unwrap().await.unwrap();
+    assert_eq!(producer.submit(keyed(4)).await.unwrap_err().code_id(), "RMQ-C23");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_does_not_wait_for_outages_pauses_no_key_for_an_absent_broker() {
+    let settings: [fn(ProducerBuilder) -> _; 2] =
+        [|it| it.when_unreachable(WhenUnreachable::Fail), |it| it.attempts(1)];
+    for settings in settings {
+        let (producer, servers) = started(settings).await;
+        servers.change(route("ac")).await;
+        assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
+        assert_eq!(producer.paused_keys(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_has_filled_the_queue_of_an_absent_broker_goes_on_after_one_timeout() {
+    let (producer, servers) = started(|it| it.auto_batch(batches_of(1))).await;
+    servers.change(route("ac")).await;
+    let began = Instant::now();
+    for key in 10..100 {
+        drop(producer.submit(keyed(key)).await);
+    }
+    assert_eq!((began.elapsed(), producer.paused_keys().len()), (3 * SECOND, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_already_wait_when_their_broker_freezes_leave_capacity_for_others() {
+    let limit = Limit { requests: 8, bytes: 1 << 20 };
+    let (producer, servers) =
+        started(|it| it.auto_batch(batches_of(1)).max_submitted(limit).timeout(60 * SECOND)).await;
+    servers.brokers[1].freeze();
+    let submit = async |key| producer.submit(keyed(key)).await.unwrap().await.unwrap();
+    let other = async {
+        sleep(MS).await;
+        let began = Instant::now();
+        submit(0).await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        servers.brokers[1].thaw();
+    };
+    tokio::join!(join_all((0..20).map(|_| submit(1))), other);
+}
