@@ -27,6 +27,7 @@ mod resets;
 mod reused_addresses;
 mod runtimes;
 mod slow_cluster;
+mod starts;
 mod status;
 mod stranded_retries;
 mod stress;

@@ -227,7 +227,6 @@ impl PopConsumerBuilder {
             StartPosition::Earliest => QueuePosition::Earliest,
             StartPosition::Latest => QueuePosition::Latest,
         };
-        // Like the broker, start at offset 0 if the queue's first message is still in memory.
         let rule = StartRule {
             position,
             is_default: false,

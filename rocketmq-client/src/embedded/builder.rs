@@ -150,9 +150,8 @@ impl EmbeddedBrokerBuilder {
     /// Makes topics behave like old topics on a real broker, whose first message is deleted or no longer in
     /// memory.
     ///
-    /// A new group with [`StartPosition::Latest`](crate::StartPosition::Latest) then starts after each
-    /// queue's last message. By default it starts at the first message, as it does in a real broker's new
-    /// topic. The same applies to a [`GroupConsumer`](crate::GroupConsumer).
+    /// A new group of Java's consumers then starts after each queue's last message, and not at the first. It
+    /// matters to this crate's [`StartPosition::Latest`](crate::StartPosition::Latest) only beside them.
     pub const fn old_topics(mut self) -> Self {
         self.has_old_topics = true;
         self

@@ -1,13 +1,10 @@
 //! Where consumers begin in a queue: a group gets every stored message, or with `Latest` every message from
 //! its first start on.
 
-use std::sync::{Arc, OnceLock};
-
 use rocketmq_client::{AllocationStrategy, Client, MessageFilter, MessageQueue, QueuePosition};
 use rocketmq_tests::{any_consumer::AnyConsumer, apache::Cluster};
-use rocketmq_transport::test_support::LogSink;
-use serde_json::Value;
-use tokio::sync::OnceCell;
+use rocketmq_transport::{Code, Request, RequestDeadline, Transport, TransportConfig, test_support::LogSink};
+use serde_json::{Value, json};
 use tracing::Level;
 
 use crate::support::{
@@ -43,40 +40,41 @@ async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_fi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_is_received() {
-    let cluster = cluster_for_consumers();
-    // These consumers start at offset 0 while a queue's first message is in memory, as it is after a send to
-    // an empty queue. A pull consumer always starts at the end.
-    for_all(cases(cluster, "raced", 1, &[Kind::Group, Kind::Pop]), async |case| {
-        let shared = Arc::new((case, OnceLock::new(), OnceCell::new()));
-        let of_hook = Arc::clone(&shared);
-        // The consumer requests the committed offset and the end offset, in either order. The message arrives
-        // between the two requests.
-        let client = relayed_client(cluster, move |mut header| {
-            let shared = Arc::clone(&of_hook);
-            async move {
-                let ((case, first, sent), code) = (&*shared, &header["code"]);
-                if [QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET]
-                    .iter()
-                    .any(|&it| code == it)
-                    && header["extFields"]["topic"] == case.name
-                    && first.get_or_init(|| code.clone()) != code
-                {
-                    sent.get_or_init(|| case.send(1)).await;
-                }
-                if code == SEARCH_OFFSET_BY_TIMESTAMP {
-                    // Simulates a client whose clock is ahead, so that a search for the start time cannot
-                    // compensate for the race.
-                    header["extFields"]["timestamp"] = "4000000000000".into();
-                }
-                header
-            }
+async fn latest_skips_what_a_young_topic_stores_and_nothing_later() {
+    for (cluster, kinds) in [(cluster_for_consumers(), Kind::ALL), (cluster_of_version_four(), Kind::PULLING)]
+    {
+        for_all(&cases(cluster, "young", 2, kinds), async |case| {
+            case.send(10).await;
+            cluster.wait_for_index().expect("a running broker");
+            let consumer = case.started(case.at_latest(&case.client())).await;
+            assert_eq!(case.committed().await, [Some(10); 2], "{}", case.name);
+            let sent = case.send(2).await;
+            assert_eq!(case.receive_all(&consumer, &sent).await, 0, "{}: old messages", case.name);
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beside_a_member_of_another_library_latest_skips_nothing_in_a_young_topic() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let case = &cases(cluster, "young-beside", 2, &[Kind::Group])[0];
+        case.send(10).await;
+        cluster.wait_for_index().expect("a running broker");
+        let member = json!({
+            "groupName": case.name, "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
+            "consumeFromWhere": "CONSUME_FROM_LAST_OFFSET",
+            "subscriptionDataSet": [{ "topic": case.name, "subString": "*", "subVersion": 1 }]
         });
-        let (case, _, sent) = &*shared;
-        let consumer = case.started(case.at_latest(&client)).await;
-        case.receive_all(&consumer, sent.get_or_init(|| case.send(1)).await).await;
-    })
-    .await;
+        let body = json!({ "clientID": "10.0.0.9@java", "consumerDataSet": [member] }).to_string().into();
+        let route = case.client().admin().timeout(BUDGET).route(&case.name).await.expect("a topic");
+        let master = route[0].master.as_ref().expect("a master").parse().expect("an address");
+        let other = Transport::new(TransportConfig::default()).expect("valid settings");
+        let heartbeat = Request { code: Code(HEART_BEAT), header: &(), body };
+        other.call(&master, heartbeat, RequestDeadline::after(BUDGET)).await.expect("a running broker");
+        let _consumer = case.started(with_fewest_queues(case, &case.client())).await;
+        assert_eq!(case.committed().await, [Some(0); 2], "{}", case.name);
+    }
 }
 
 #[tokio::test]
@@ -399,6 +397,5 @@ mod slow {
 // Names from Apache's `RequestCode`.
 const QUERY_CONSUMER_OFFSET: i32 = 14;
 const UPDATE_CONSUMER_OFFSET: i32 = 15;
-const SEARCH_OFFSET_BY_TIMESTAMP: i32 = 29;
-const GET_MAX_OFFSET: i32 = 30;
+const HEART_BEAT: i32 = 34;
 const DELETE_TOPIC_IN_BROKER: i32 = 215;

@@ -42,20 +42,6 @@ async fn batches_that_are_stored_as_one_record_arrive_as_apaches_consumer_receiv
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_group_gets_the_earlier_messages_of_a_new_topic() {
-    let cluster = cluster_for_consumers();
-    cluster.create_topic("started", 1).expect("a running broker");
-    let client = client(cluster);
-    // One after the other, because the messages of one call are sent at the same time.
-    for body in ["1", "2"] {
-        send(&client, [Message::new("started", body)]).await;
-    }
-    let consumer = client.pop_consumer("new", "started").start(StartPosition::Latest);
-    let delivery = next(&consumer.build().expect("the settings are valid")).await;
-    assert_eq!(delivery.body(), b"1".as_slice());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_delivered_again_until_it_is_acked() {
     let cluster = cluster_for_consumers();
     cluster.create_topic("again", 1).expect("a running broker");

@@ -52,9 +52,8 @@ async fn a_running_consumer_follows_the_number_of_queues() {
     topic.send(1, 0..10).await;
     topic.resize(1);
     topic.send(0, 10..20).await;
-    // The first queue's first message is still in memory, regardless of the broker's POP setting.
-    let received = ack_all(&consumer, (100..110).chain(10..20)).await;
-    assert!(received.iter().all(|it| matches!(it.body()[0], 10..20 | 100..110)), "{received:?}");
+    let received = ack_all(&consumer, 10..20).await;
+    assert!(received.iter().all(|it| matches!(it.body()[0], 10..20)), "{received:?}");
     topic.resize(2);
     ack_all(&consumer, 0..10).await;
 }

@@ -72,8 +72,7 @@ pub(crate) struct Rules {
     pub(crate) keeps_statistics: bool,
     /// Where a queue without a committed offset starts, unless the application has set that.
     pub(crate) default_start: QueuePosition,
-    /// Where a new group starts a queue whose first message is still in the broker's memory: at offset 0, or
-    /// at the configured start position.
+    /// See `StartRule::young_queues`.
     pub(crate) young_queues: Uncommitted,
 }
 

@@ -104,8 +104,8 @@ impl GroupConsumerBuilder {
     /// broker cannot be queried, the queue starts at its first message. An existing group looks new, and
     /// skips its backlog, if all its offsets are at brokers that are missing from the route.
     ///
-    /// As in Java, `Latest` starts a queue at offset 0 if the broker still has that message in memory. With a
-    /// new broadcast file, it always means the end of the queue.
+    /// Java's members start a queue at offset 0 while the broker still has that message in memory. So does
+    /// `Latest`, if the group has a member of another library or the broker withholds the queue's end.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = Some(position);
         self

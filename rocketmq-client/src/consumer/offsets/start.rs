@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     sync::OnceCell,
     time::{Instant, sleep},
@@ -26,11 +27,15 @@ use super::{
     store::OffsetStore,
 };
 use crate::{
-    cluster::time_limit::MAX_SILENCE,
+    address::{broker::BrokerAddress, identity::is_ours},
+    cluster::{requests::optional::optional_call, time_limit::MAX_SILENCE},
     consumer::status::monitor::{RouteHistory, TopicMonitor},
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetStage},
-    protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
+    protocol::{
+        consume::consumer_list::ConsumerGroup, offsets::committed_offset::Uncommitted, operation,
+        status::is_rejection,
+    },
     runtime::{
         futures::{BoxFuture, boxed, join_all},
         sync::Mutex,
@@ -58,9 +63,9 @@ pub(crate) struct StartRule {
     pub(crate) position: QueuePosition,
     /// Whether the application has left `position` unset, and so has not asked for a replay.
     pub(crate) is_default: bool,
-    /// [`Uncommitted::Zero`] if a new group starts *young* queues at offset 0. A queue is young while its
-    /// first message is still in the broker's memory; the broker then reports 0 for a group without an
-    /// offset.
+    /// [`Uncommitted::Zero`] if `Latest` falls back to offset 0 in *young* queues: beside a member of another
+    /// library, and where the end offset is withheld. A queue is young while its first message is still in
+    /// the broker's memory; the broker then reports 0 for a group without an offset.
     pub(crate) young_queues: Uncommitted,
     /// The consumer's queues. `None` means all queues of the topic.
     pub(crate) queues: Option<Vec<MessageQueue>>,
@@ -378,8 +383,8 @@ impl GroupStart {
         join_all(queues.iter().zip(ends).map(|(queue, end)| self.or_young(queue, end))).await
     }
 
-    /// If the broker refused the query behind `found`, falls back to 0 for a young queue that a new group
-    /// would start at 0 anyway. This check needs no extra permission.
+    /// If the broker refused the query behind `found`, falls back to 0 for a young queue, where Java's
+    /// consumers start too. This check needs no extra permission.
     async fn or_young(
         &self,
         queue: &MessageQueue,
@@ -401,7 +406,8 @@ impl GroupStart {
     async fn store_start(&self, ends: BTreeMap<MessageQueue, Option<i64>>) {
         let mut starts =
             Vec::from_iter(ends.iter().filter_map(|(queue, end)| Some((queue.clone(), (*end)?))));
-        if self.rule.young_queues == Uncommitted::Zero {
+        let skips = starts.iter().any(|(_, start)| *start > 0);
+        if skips && self.rule.young_queues == Uncommitted::Zero && self.may_have_foreign_member().await {
             let named = self.store.read(Uncommitted::Zero, names(&starts)).await;
             for ((_, start), named) in starts.iter_mut().zip(named) {
                 // The broker reports 0 for a young queue.
@@ -414,6 +420,18 @@ impl GroupStart {
         self.unstored.lock().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
         let to_store = if self.rule.is_stored { starts.clone() } else { Vec::new() };
         tokio::join!(self.log_passed(&starts, QueuePosition::Latest), self.write_starts(to_store));
+    }
+
+    /// Whether a member of another library may have begun young queues at offset 0, and not committed yet.
+    /// Also true if a broker does not list the members.
+    async fn may_have_foreign_member(&self) -> bool {
+        let client = &self.store.client;
+        let request = &ConsumerGroup { group: client.routes.namespace().qualify(&self.store.group) };
+        let list = |broker: BrokerAddress| async move {
+            operation::call(&client.transport, &broker.peer, request, Bytes::new(), optional_call()).await
+        };
+        let lists = join_all(client.routes.brokers(&self.monitor.settings.topic).into_iter().map(list)).await;
+        !lists.iter().all(|ids| ids.as_ref().is_ok_and(|ids| ids.iter().all(|id| is_ours(id))))
     }
 
     async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {

@@ -55,11 +55,10 @@ pub enum StartPosition {
     /// At the first message that is still stored. This is the default.
     #[default]
     Earliest,
-    /// After the last message of each queue, which is the default of the Java client.
+    /// After the last message of each queue.
     ///
-    /// There is one exception, as in Java: a queue is read from its first message if no message has been
-    /// deleted yet and the first one is still in the broker's memory. That is typical for new topics. A
-    /// [`PullConsumer`](crate::PullConsumer) always starts after the last message.
+    /// Java's members start a queue at offset 0 while the broker still has that message in memory. So does
+    /// this, if the group has a member of another library or the broker withholds the queue's end.
     Latest,
 }
 

@@ -13,7 +13,7 @@ use super::{
     application::Handler,
     judge::Violation,
     limits::Limits,
-    schedule::{Defect, Group, Kind},
+    schedule::{Defect, Group, Kind, Profile},
 };
 use crate::support::{
     network::lock,
@@ -59,7 +59,10 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
         pop = pop.wait_for_topic();
     }
     let defect = handler.application.defect;
-    if defect == Some(Defect::StartAtEarliest) {
+    // The members profile sends messages before any consumer has started, and requires all of them.
+    if defect == Some(Defect::StartAtEarliest)
+        || matches!(handler.application.profile, Profile::Members { .. })
+    {
         member = member.start(QueuePosition::Earliest);
         pull = pull.start(QueuePosition::Earliest);
         pop = pop.start(StartPosition::Earliest);

@@ -68,9 +68,6 @@ pub(crate) struct ConsumeArgs {
     ///
     /// A time selects the first message stored at or after it. Examples: 2026-05-01T12:00:00+08:00,
     /// "2026-05-01 12:00" or 20260501120000 (both local time), -1h, or Unix time in seconds or milliseconds.
-    ///
-    /// With `latest`, a new topic is still read from its first message, except in pull mode and with
-    /// --broadcast.
     #[arg(long, value_name = "TIME")]
     pub(crate) from: Option<OffsetPoint>,
 
