@@ -182,6 +182,7 @@ async fn a_removed_broker_fails_only_commits_that_have_something_to_store_there(
         sleep(300 * SECOND).await;
         last.into_iter().for_each(|message| message.ack());
         assert_eq!(consumer.commit().await.into_complete().is_ok(), is_drained);
+        assert_eq!(consumer.shutdown(30 * SECOND).await.uncommitted, usize::from(!is_drained));
     }
 }
 

@@ -192,11 +192,7 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     let mut withheld = fetcher.queues(|queue| {
         lacks_position(queue) || (is_forfeited(queue) && queue.is_committed() == Some(false))
     });
-    // A broker may have been removed for good, and then every recommit would fail.
-    let routes = &fetcher.client.routes;
-    let mut left_out = fetcher.queues(|queue| queue.offset().is_some_and(|offset| queue.stored.had(offset)));
-    left_out
-        .retain(|queue| routes.master(queue.name.topic(), routes.current(&queue.name).broker()).is_none());
+    let left_out = settled_without_master(fetcher, |_| true);
     // A lookup may end at this moment, and its queue must not get two results.
     let is_included = |queue: &QueueState| withheld.iter().chain(&left_out).all(|it| it.id != queue.id);
     let commit = Commit::begin(fetcher, is_included, Scope::Changed);
@@ -207,6 +203,35 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     }
     let withheld = withhold(withheld.into_iter().map(|queue| queue.name));
     OffsetResults::of_commit(results.into_iter().chain(withheld), began.elapsed())
+}
+
+/// The selected queues whose offset is due only for a recommit, at a broker without a master. The broker may
+/// have been removed for good, and then every recommit would fail.
+fn settled_without_master(fetcher: &Arc<Fetcher>, filter: impl Fn(&QueueState) -> bool) -> Vec<Queue> {
+    let routes = &fetcher.client.routes;
+    let is_settled = |queue: &QueueState| queue.offset().is_some_and(|offset| queue.stored.had(offset));
+    let mut queues = fetcher.queues(|queue| filter(queue) && is_settled(queue));
+    queues.retain(|queue| routes.master(queue.name.topic(), routes.current(&queue.name).broker()).is_none());
+    queues
+}
+
+/// Counts the offsets that a removed `broker` has confirmed as the last commits of the queues that are being
+/// given up. A broker that has left the route gets a recommit as long as its connection lasts.
+fn settle_at_removed(fetcher: &Arc<Fetcher>, broker: &str) {
+    let is_leaving = |queue: &QueueState| queue.name.broker() == broker && queue.phase() != Phase::Active;
+    for queue in settled_without_master(fetcher, is_leaving) {
+        let routes = &fetcher.client.routes;
+        if !fetcher.store.lacks_master(&queue.name)
+            && routes.unlisted_master(queue.name.topic(), broker).is_none()
+        {
+            queue.update(|state| {
+                if let Some(offset) = state.offset().filter(|offset| state.stored.had(*offset)) {
+                    state.stored.read(offset);
+                }
+            });
+            queue.signals.broker.progress.notify_one();
+        }
+    }
 }
 
 /// The results for `queues` whose offsets are not sent.
@@ -252,6 +277,7 @@ fn brokers(fetcher: &Fetcher) -> BTreeSet<Arc<str>> {
 async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
     // An offsets file does not lose commits, so unchanged offsets are not rewritten.
     let scope = if scope == Scope::Regular && fetcher.store.file.is_some() { Scope::Changed } else { scope };
+    settle_at_removed(fetcher, broker);
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let is_postponed = !commit.postponed.is_empty();
     let results = commit.send(fetcher).await;
