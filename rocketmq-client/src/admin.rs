@@ -10,23 +10,22 @@ mod delete_topic;
 mod describe_cluster;
 mod describe_group;
 mod error;
-pub(crate) mod find_messages;
+mod find_messages;
 mod group_description;
 mod group_flow;
 mod group_options;
-pub(crate) mod groups;
+mod groups;
 mod handle;
 mod listing;
-mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod read_ahead;
 mod read_queue;
-pub(crate) mod recover;
+mod recover;
 mod resend;
 mod reset;
-#[cfg(feature = "cli")]
-pub(crate) mod scan;
 mod stranded;
 mod topic_broker;
+mod topic_offsets;
 mod topic_options;
 mod topics;
 
@@ -39,7 +38,7 @@ pub use self::{
     find_messages::FoundMessages,
     group_description::{
         DeadLetterCount, GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription,
-        MemberReport, StrandedRetries,
+        MemberReport,
     },
     group_flow::GroupFlow,
     group_options::{GroupChange, GroupOptions},
@@ -47,7 +46,6 @@ pub use self::{
     handle::Admin,
     listing::Listing,
     outcome::BrokerOutcome,
-    read_queue::QueuePage,
     resend::{ResendMode, ResentLetters},
     reset::{
         CheckedReset, MemberReset, QueueReset, ResetCheckOptions, ResetPoint, ResetStatus, UncheckedReason,
@@ -56,3 +54,4 @@ pub use self::{
     topic_options::{TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings},
     topics::TopicUpdate,
 };
+pub use crate::{cluster::requests::queue_page::QueuePage, retry_topics::stranded::StrandedRetries};

@@ -3,24 +3,32 @@
 
 pub mod copies;
 pub mod decoding;
+mod groups;
 pub mod json;
+pub(crate) mod protocol;
+pub mod retries;
+mod scan;
 pub mod table;
 pub mod wrap;
 
 pub use std::sync::MutexGuard;
 use std::time::Duration;
 
-pub use crate::admin::{
-    find_messages::messages_by_key_in_large_steps,
+pub use self::{
     groups::has_group,
-    read_ahead::ReadAhead,
-    scan::{is_filtered_exactly, scan},
+    scan::{ReadAhead, is_filtered_exactly, scan},
 };
 pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
 pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{
-    client::Client, compatibility::Feature, consumer::members::visit, observe::command, offsets::Offsets,
-    protocol::consume::pull, runtime::sync,
+    admin::{Admin, AdminError, BrokerOutcome, FoundMessages},
+    client::Client,
+    compatibility::Feature,
+    consumer::members::visit,
+    observe::command,
+    offsets::Offsets,
+    protocol::consume::pull,
+    runtime::sync,
 };
 
 /// The remark with which a broker refuses to let another group pull a retry topic.
@@ -44,9 +52,22 @@ impl<T> Mutex<T> {
     }
 }
 
-/// Makes the timeout of `offsets` restart for a broker whenever that returns an offset.
-pub fn stepwise(offsets: Offsets) -> Offsets {
-    offsets.stepwise()
+/// Makes the timeout of `offsets` restart for a broker whenever that returns an offset. A call may then use all
+/// of the client's limit.
+pub fn stepwise(mut offsets: Offsets) -> Offsets {
+    offsets.limits.restarts = true;
+    offsets.limits.concurrency = offsets.client.reads.max();
+    offsets
+}
+
+/// Like [`Admin::messages_by_key`], but expects older matches to be no larger than the latest ones. If they
+/// exceed a frame, the connection closes, so the client must have no other requests in flight.
+pub async fn messages_by_key_in_large_steps(
+    admin: &Admin,
+    topic: &str,
+    key: &str,
+) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
+    admin.find_key(topic, key, true).await
 }
 
 /// Fills in the placeholders, such as `TOPIC`, of each `rmq` command that `text` quotes in backticks.

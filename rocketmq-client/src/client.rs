@@ -49,11 +49,6 @@ use crate::{
 pub struct Client(pub(crate) Arc<ClientCore>);
 
 impl Client {
-    #[cfg(feature = "cli")]
-    pub(crate) fn namespace(&self) -> &crate::message::namespace::Namespace {
-        self.0.routes.namespace()
-    }
-
     /// Returns a builder for a new client.
     pub fn builder() -> ClientBuilder {
         ClientBuilder(ClientSettings::default())
@@ -433,7 +428,8 @@ impl ClientBuilder {
     }
 
     /// Sets the maximum number of in-flight offset reads per broker, shared by all [`Offsets`] calls. Each
-    /// consumer group gets a separate limit of the same size. Default 8.
+    /// consumer group gets a separate limit of the same size, and eight times as much for the cheap reads that
+    /// precede its commits. Default 8.
     pub const fn max_reads_per_broker(mut self, max: NonZeroUsize) -> Self {
         self.0.max_reads_per_broker = max;
         self

@@ -5,7 +5,7 @@ use std::{error::Error, fmt};
 
 /// The release of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Release(i32, i32, i32);
+pub(crate) struct Release(pub(crate) i32, pub(crate) i32, pub(crate) i32);
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,12 +63,6 @@ impl ServerVersion {
     /// shows.
     pub(crate) const fn may_search_wrongly(self) -> bool {
         matches!(self.release(), Some(Release(5, 2, _) | Release(5, 3, ..2)))
-    }
-
-    /// Whether the server, if it has authorization, measures the poll time of a POP from the client's clock.
-    #[cfg(feature = "cli")]
-    pub(crate) const fn needs_born_time(self) -> bool {
-        matches!(self.release(), Some(Release(5, 3, _)))
     }
 
     pub(crate) fn lacks(self, feature: &'static Feature) -> bool {
@@ -161,9 +155,6 @@ impl fmt::Display for UnsupportedFeature {
 
 impl Error for UnsupportedFeature {}
 
-/// The oldest release that this client is made for.
-#[cfg(feature = "cli")]
-pub(crate) const OLDEST_SUPPORTED: Release = Release(4, 9, 0);
 /// The position of `V4_0_0_SNAPSHOT`.
 const FIRST_OF_FOUR: i32 = 212;
 

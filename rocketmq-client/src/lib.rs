@@ -94,6 +94,7 @@ mod observe;
 pub mod offsets;
 pub mod producer;
 mod protocol;
+mod retry_topics;
 mod runtime;
 
 /// An in-memory name server and brokers, for testing applications.

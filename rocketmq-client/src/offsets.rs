@@ -85,14 +85,14 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Offsets {
-    client: Arc<ClientCore>,
+    pub(crate) client: Arc<ClientCore>,
     /// Who makes the calls. Each group's consumers have their own read limit.
     caller: Reader,
     /// The topics with a confirmed commit, shared by one consumer's calls. Other calls start with an empty
     /// set.
     committed: Option<CommittedTopics>,
     address_check: OptionalAddressCheck,
-    limits: CallLimits,
+    pub(crate) limits: CallLimits,
     logging: Logging,
 }
 
@@ -130,15 +130,6 @@ impl Offsets {
         let mut offsets = Self::new(client);
         offsets.limits.time = TimeLimit::Silence;
         offsets
-    }
-
-    /// For `rmq`, whose timeout applies to each step: it restarts for a broker whenever that returns an
-    /// offset. A call may use all of the client's limit.
-    #[cfg(feature = "cli")]
-    pub(crate) fn stepwise(mut self) -> Self {
-        self.limits.restarts = true;
-        self.limits.concurrency = self.client.reads.max();
-        self
     }
 
     /// Rate-limits the failure log, for a caller that retries until it succeeds.
@@ -291,6 +282,18 @@ impl Offsets {
         queues: impl IntoIterator<Item = MessageQueue>,
     ) -> OffsetResults<Option<i64>> {
         self.run(OffsetOperation::Committed { group: group.into(), otherwise }, queues, |offset| offset).await
+    }
+
+    /// Like [`committed`](Self::committed), for the checks of a consumer of `group`. It does not verify an old
+    /// broker's 0, so all requests are cheap, and more of them may be in flight.
+    pub(crate) async fn reported(
+        &self,
+        group: &Arc<str>,
+        queues: Vec<MessageQueue>,
+    ) -> OffsetResults<Option<i64>> {
+        let mut checks = Self { caller: Reader::Check(Arc::clone(group)), ..self.clone() };
+        checks.limits.concurrency = self.client.reads.max_of(&checks.caller);
+        checks.run(OffsetOperation::Reported { group: Arc::clone(group) }, queues, |offset| offset).await
     }
 
     /// Commits the next offset that the consumer `group` will read, for each queue. If a queue is passed in

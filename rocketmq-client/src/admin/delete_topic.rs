@@ -1,6 +1,6 @@
 //! Deleting a topic, and reading what would be deleted.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::ops::Range;
 
 use rocketmq_transport::{Code, Excerpt, RequestDeadline};
 
@@ -14,10 +14,7 @@ use crate::{
     error::operation::PeerFailure,
     message::{queue::MessageQueue, validate},
     protocol::{
-        admin::{
-            delete_topic::{DeleteRoute, DeleteTopic},
-            topic_stats::GetTopicStats,
-        },
+        admin::delete_topic::{DeleteRoute, DeleteTopic},
         operation::server_version,
     },
     runtime::futures::join_all,
@@ -163,22 +160,4 @@ async fn delete_at(broker: BrokerCaller, topic: &str) -> Result<(), AdminError> 
     let is_gone = error.has_status(Code::SYSTEM_ERROR)
         && broker.queue_ranges(topic, 0).await.is_ok_and(|queues| queues.is_empty());
     if is_gone { Ok(()) } else { Err(error) }
-}
-
-impl BrokerCaller {
-    /// The offset ranges of `topic` (including its namespace), for the queues that the broker lists and at
-    /// least the first `queues`. Brokers before 5.3 only list write queues.
-    pub(super) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
-        let listed = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
-        let mut ranges = listed
-            .iter()
-            .map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset))
-            .collect::<BTreeMap<_, _>>();
-        let unlisted = Vec::from_iter((0..queues.cast_signed()).filter(|id| !ranges.contains_key(id)));
-        let read = self.try_all(unlisted.iter().map(|id| self.range(topic, *id)).collect()).await?;
-        ranges.extend(unlisted.into_iter().zip(read));
-        let queue =
-            |id: i32| MessageQueue::new(self.admin.strip(topic), Arc::clone(&self.name), id.cast_unsigned());
-        Ok(ranges.into_iter().map(|(id, offsets)| QueueRange { queue: queue(id), offsets }).collect())
-    }
 }

@@ -35,7 +35,6 @@ use crate::{
         consume::pull::TOOLS_GROUP,
         heartbeat::SubscriptionData,
         json::QueueName,
-        offsets::committed_offset::Uncommitted,
         queue_map::QueueMap,
     },
     runtime::{
@@ -362,7 +361,7 @@ impl BrokerCaller {
     /// `None` if the message cannot be read, for example for lack of permission.
     async fn age_at(&self, queue: &MessageQueue, offset: i64) -> Option<Duration> {
         // Describing a group must not affect it, so this never reads as the group itself.
-        let page = self.page_as(TOOLS_GROUP, queue, offset).await.ok()?;
+        let page = self.pages().page_as(TOOLS_GROUP, queue, offset).await.ok()?;
         let stored_at = page.messages.first()?.as_ref().ok()?.stored_at();
         Some(wall_clock().duration_since(stored_at).unwrap_or_default())
     }
@@ -373,51 +372,21 @@ impl BrokerCaller {
         group: &str,
         stats: Vec<(&QueueName, &QueueStats)>,
     ) -> Result<Vec<GroupQueue>, AdminError> {
-        let mut queues = Vec::new();
-        let mut zeros = BTreeMap::<&str, Vec<_>>::new();
-        for (queue, stats) in stats {
-            match stats.consumer_offset {
-                0 => zeros.entry(&queue.topic).or_default().push((queue, stats.broker_offset)),
-                offset => {
-                    queues.push(self.group_queue(queue, (offset > 0).then_some(offset), stats.broker_offset))
-                }
-            }
-        }
-        let mut lists = Vec::new();
-        for (topic, queues) in &zeros {
-            lists.push(async move { Ok(self.listed_commits(group, topic, queues.len()).await) });
-        }
-        let lists = self.try_all(lists).await?;
-        let mut reads = Vec::new();
-        for (zeros, listed) in zeros.values().zip(lists) {
-            for &(queue, latest) in zeros {
-                match listed.get(&queue.queue_id) {
-                    Some(committed) => queues.push(self.group_queue(queue, *committed, latest)),
-                    None => reads.push(async move {
-                        let committed = self.committed(group, &queue.topic, queue.queue_id).await?;
-                        Ok(self.group_queue(queue, committed, latest))
-                    }),
-                }
-            }
-        }
-        queues.extend(self.try_all(reads).await?);
-        Ok(queues)
+        let zeros = stats.iter().filter(|(_, stats)| stats.consumer_offset == 0);
+        let zeros = zeros.map(|(queue, _)| (&*queue.topic, queue.queue_id)).collect();
+        let mut zeros = self.commits(group, zeros).await?.into_iter();
+        let complete = |(queue, stats): (&QueueName, &QueueStats)| {
+            let committed = match stats.consumer_offset {
+                0 => zeros.next().flatten(),
+                offset => (offset > 0).then_some(offset),
+            };
+            self.group_queue(queue, committed, stats.broker_offset)
+        };
+        Ok(stats.into_iter().map(complete).collect())
     }
 
     fn group_queue(&self, queue: &QueueName, committed: Option<i64>, latest: i64) -> GroupQueue {
         let lag_time = (committed >= Some(latest)).then_some(Duration::ZERO);
         GroupQueue { queue: self.admin.queue(queue), committed, latest, lag_time, owners: Vec::new() }
-    }
-
-    pub(super) async fn committed(
-        &self,
-        group: &str,
-        topic: &str,
-        queue_id: i32,
-    ) -> Result<Option<i64>, AdminError> {
-        self.queue(topic, queue_id)
-            .committed(group, Uncommitted::NotFound)
-            .await
-            .map_err(|error| self.failure(error))
     }
 }

@@ -10,11 +10,10 @@ use super::{
     error::AdminError,
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
-    read_queue::MAX_BYTES,
     topic_broker::TopicBroker,
 };
 use crate::{
-    cluster::requests::{key_query::KeyQuery, retry::BrokerRetry},
+    cluster::requests::{key_query::KeyQuery, queue_page::MAX_BYTES, retry::BrokerRetry},
     message::{
         OffsetMessageId,
         received::{CorruptMessage, ReceivedMessage},
@@ -107,7 +106,7 @@ impl Admin {
         let query = self.key_query(topic, id, KeyKind::Unique, deadline);
         Ok(self
             .fan_out(brokers.iter().map(Target::from).collect(), deadline, |broker| {
-                search(broker, &query, Steps::Safe)
+                search(broker, &query, false)
             })
             .await)
     }
@@ -133,19 +132,21 @@ impl Admin {
         topic: &str,
         key: &str,
     ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
-        self.find_key(topic, key, Steps::Safe).await
+        self.find_key(topic, key, false).await
     }
 
-    async fn find_key(
+    /// A truncated query asks for as many more messages as are certain to fit into a frame. With `estimates`,
+    /// it first asks for as many as fit at the size of those found.
+    pub(crate) async fn find_key(
         &self,
         topic: &str,
         key: &str,
-        steps: Steps,
+        estimates: bool,
     ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.targets_of_topic(topic, deadline).await?;
         let query = self.key_query(topic, key, KeyKind::Unspecified, deadline);
-        Ok(self.fan_out(targets, deadline, |broker| search(broker, &query, steps)).await)
+        Ok(self.fan_out(targets, deadline, |broker| search(broker, &query, estimates)).await)
     }
 
     /// Returns the message with `id` from the named `broker`. This works even if the broker has moved since
@@ -187,26 +188,6 @@ impl Admin {
     }
 }
 
-/// Like [`Admin::messages_by_key`], but expects older matches to be no larger than the latest ones. If they
-/// exceed a frame, the connection closes, so the client must have no other requests in flight.
-#[cfg(feature = "cli")]
-pub async fn messages_by_key_in_large_steps(
-    admin: &Admin,
-    topic: &str,
-    key: &str,
-) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
-    admin.find_key(topic, key, Steps::Estimated).await
-}
-
-/// How a query that was truncated asks for more.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Steps {
-    /// For as many as are certain to fit into a frame.
-    Safe,
-    /// First for as many as fit at the size of those found.
-    Estimated,
-}
-
 /// Whether `address` belongs to `broker`. Replicas count too: a replica may have been the master, and log
 /// offsets are the same on both.
 fn announces(broker: &TopicBroker, address: SocketAddr) -> bool {
@@ -223,7 +204,11 @@ async fn view(broker: BrokerCaller, topic: &str, id: OffsetMessageId) -> Result<
     Ok(select(&broker, body, |message| message.offset_message_id() == id))
 }
 
-async fn search(broker: BrokerCaller, query: &KeyQuery, steps: Steps) -> Result<FoundMessages, AdminError> {
+async fn search(
+    broker: BrokerCaller,
+    query: &KeyQuery,
+    estimates: bool,
+) -> Result<FoundMessages, AdminError> {
     let topic = broker.admin.qualify(&query.topic);
     // The index only stores a hash of the topic and key, so filter out collisions.
     let is_wanted = |message: &ReceivedMessage| {
@@ -261,7 +246,7 @@ async fn search(broker: BrokerCaller, query: &KeyQuery, steps: Steps) -> Result<
     };
     let first = first.await.map_err(|failure| AdminError::Broker(Box::new(failure)))?;
     let (mut found, mut bytes) = first.unwrap_or_default();
-    if steps == Steps::Estimated && found.is_truncated {
+    if estimates && found.is_truncated {
         let record_bytes = bytes.div_ceil(asked.into()).max(1);
         let estimate =
             u8::try_from(frame.saturating_sub(MAX_RECORD_BYTES) / record_bytes).unwrap_or(limit).min(limit);
@@ -286,7 +271,7 @@ async fn search(broker: BrokerCaller, query: &KeyQuery, steps: Steps) -> Result<
 
 fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessage) -> bool) -> FoundMessages {
     let mut found = FoundMessages::default();
-    broker.decode(body).for_each(|message| found.offer(message, usize::MAX, &is_wanted));
+    broker.pages().decode(body).for_each(|message| found.offer(message, usize::MAX, &is_wanted));
     found.messages.sort_by_key(|message| (message.log_offset(), message.queue_offset()));
     // A message is returned once for each of its keys with that hash.
     found.messages.dedup_by_key(|message| (message.log_offset(), message.queue_offset()));

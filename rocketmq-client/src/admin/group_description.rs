@@ -1,11 +1,11 @@
 //! The state of a consumer group.
 
-use std::{collections::BTreeSet, fmt, ops::Range, time::Duration};
-
-use rocketmq_transport::Excerpt;
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use super::{error::AdminError, group_options::GroupOptions, outcome::BrokerOutcome};
-use crate::{message::queue::MessageQueue, observe::load::ConsumerLoad};
+use crate::{
+    message::queue::MessageQueue, observe::load::ConsumerLoad, retry_topics::stranded::StrandedRetries,
+};
 
 /// The members and the progress of a consumer group: the result of
 /// [`Admin::describe_group`](super::Admin::describe_group).
@@ -111,39 +111,6 @@ pub struct GroupAtBroker {
     /// The retries that the group's consumers do not read. An error if the retry topics cannot be queried,
     /// for example because the user lacks permission.
     pub stranded_retries: Result<Vec<StrandedRetries>, AdminError>,
-}
-
-/// Retries that nobody consumes, because they are in the retry topic of a consumer kind that the group does
-/// not use.
-///
-/// A [`PopConsumer`](crate::PopConsumer) and a [`GroupConsumer`](crate::GroupConsumer) each read only their
-/// own retry topic. Running members show which kind a group uses. Without members, a group that has ever had
-/// a `GroupConsumer` counts as that kind. [`Admin::recover_retries`](super::Admin::recover_retries) moves the
-/// messages to the right topic. `Display` prints one line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StrandedRetries {
-    /// The queue of the retry topic.
-    pub queue: MessageQueue,
-    /// The offsets of the unread messages.
-    pub offsets: Range<i64>,
-    /// For POP retries, the original topic. `None` for a group consumer's retries.
-    pub pop_topic: Option<String>,
-}
-
-impl StrandedRetries {
-    /// The number of messages.
-    #[must_use]
-    pub const fn count(&self) -> u64 {
-        self.offsets.end.abs_diff(self.offsets.start)
-    }
-}
-
-impl fmt::Display for StrandedRetries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let readers = if self.pop_topic.is_some() { "POP" } else { "group" };
-        write!(f, "{} in {} (read only by {readers} consumers)", self.count(), Excerpt::text(&self.queue))
-    }
 }
 
 /// The stored dead letters of a consumer group, including those that were resent. `Display` prints one line.

@@ -198,19 +198,6 @@ impl Admin {
     }
 }
 
-/// Whether each master of `brokers` has `group`. Unlike [`Admin::groups`], this asks for no members.
-#[cfg(feature = "cli")]
-pub async fn has_group(
-    admin: &Admin,
-    group: &str,
-    brokers: &BrokerSelection,
-) -> Result<Vec<BrokerOutcome<bool>>, AdminError> {
-    let group = &*admin.qualify(group);
-    let deadline = RequestDeadline::after(admin.timeout);
-    let has = |broker: BrokerCaller| async move { Ok(broker.call(&GetAllGroups).await?.contains_key(group)) };
-    Ok(admin.fan_out(admin.targets(brokers, deadline).await?, deadline, has).await)
-}
-
 /// A read-modify-write of a group's settings. The read is needed because a broker replaces all settings at
 /// once.
 struct GroupWrite<'a> {

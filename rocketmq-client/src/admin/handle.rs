@@ -58,8 +58,8 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Admin {
-    pub(super) client: Arc<ClientCore>,
-    pub(super) timeout: Duration,
+    pub(crate) client: Arc<ClientCore>,
+    pub(crate) timeout: Duration,
 }
 
 impl Admin {
@@ -179,6 +179,15 @@ impl Admin {
         deadline: RequestDeadline,
     ) -> Result<Listing<TopicBroker>, AdminError> {
         validate::existing_topic(topic).map_err(AdminError::InvalidTopic)?;
+        self.look_up(topic, deadline).await
+    }
+
+    /// Like [`route_until`](Self::route_until), but also for a name that only brokers may give to a topic.
+    pub(crate) async fn look_up(
+        &self,
+        topic: &str,
+        deadline: RequestDeadline,
+    ) -> Result<Listing<TopicBroker>, AdminError> {
         let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
         let requests = self.send_to_all(&servers, RouteRequest { topic: self.qualify(topic) }, deadline);
         // List the brokers concurrently, because an unresponsive name server would leave no time for that
@@ -241,19 +250,19 @@ impl Admin {
     }
 
     /// The name of `topic` as brokers know it.
-    pub(super) fn qualify(&self, topic: &str) -> Cow<'static, str> {
+    pub(crate) fn qualify(&self, topic: &str) -> Cow<'static, str> {
         self.client.routes.namespace().qualify(topic).into_owned().into()
     }
 
     /// The name of `group` as brokers know it, if it is valid.
-    pub(super) fn qualify_group(&self, group: &str) -> Result<String, AdminError> {
+    pub(crate) fn qualify_group(&self, group: &str) -> Result<String, AdminError> {
         let qualified = self.qualify(group).into_owned();
         if validate::is_group(&qualified) { Ok(qualified) } else { Err(AdminError::InvalidGroup) }
     }
 
     /// The name of a broker's `topic` as the application knows it. A topic of another namespace keeps its
     /// name.
-    pub(super) fn strip(&self, topic: &str) -> String {
+    pub(crate) fn strip(&self, topic: &str) -> String {
         self.client.routes.namespace().strip(topic).unwrap_or(topic.into()).into_owned()
     }
 

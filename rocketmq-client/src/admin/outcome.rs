@@ -1,6 +1,6 @@
 //! Calls to several brokers, with an outcome for each.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -8,7 +8,7 @@ use rocketmq_transport::{Admission, CallOptions, ExpiryPolicy, Peer, RequestDead
 
 use super::{brokers::BrokerSelection, error::AdminError, handle::Admin, topic_broker::TopicBroker};
 use crate::{
-    cluster::requests::{queue_offsets::QueueOffsets, topic_offsets::MAX_SINGLE_READS},
+    cluster::requests::queue_offsets::QueueOffsets,
     compatibility::ServerVersion,
     error::operation::{OperationError, PeerFailure},
     protocol::{
@@ -33,14 +33,14 @@ pub struct BrokerOutcome<T> {
 
 /// A broker to be called.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
-    pub(super) name: Arc<str>,
+pub(crate) struct Target {
+    pub(crate) name: Arc<str>,
     /// The master's announced address. `None` if no master is running.
-    pub(super) address: Option<String>,
+    pub(crate) address: Option<String>,
     /// The number of its queues in the route, if the call is about a topic.
-    pub(super) queues: u32,
+    pub(crate) queues: u32,
     /// Whether the call is about a static topic.
-    pub(super) is_static: bool,
+    pub(crate) is_static: bool,
 }
 
 impl From<&TopicBroker> for Target {
@@ -56,7 +56,7 @@ impl From<&TopicBroker> for Target {
 
 impl Admin {
     /// The masters of `brokers`, ordered by name.
-    pub(super) async fn targets(
+    pub(crate) async fn targets(
         &self,
         brokers: &BrokerSelection,
         deadline: RequestDeadline,
@@ -80,7 +80,7 @@ impl Admin {
     }
 
     /// The masters of the brokers that serve `topic`, ordered by name.
-    pub(super) async fn targets_of_topic(
+    pub(crate) async fn targets_of_topic(
         &self,
         topic: &str,
         deadline: RequestDeadline,
@@ -89,7 +89,7 @@ impl Admin {
     }
 
     /// Runs `work` for all `targets` at the same time. The outcomes are in their order.
-    pub(super) async fn fan_out<T, F: Future<Output = Result<T, AdminError>> + Send>(
+    pub(crate) async fn fan_out<T, F: Future<Output = Result<T, AdminError>> + Send>(
         &self,
         targets: Vec<Target>,
         deadline: RequestDeadline,
@@ -114,20 +114,20 @@ impl Admin {
 
 /// Sends requests to one broker under the deadline of a call.
 #[derive(Debug)]
-pub(super) struct BrokerCaller {
-    pub(super) admin: Admin,
-    pub(super) name: Arc<str>,
-    pub(super) peer: Peer,
+pub(crate) struct BrokerCaller {
+    pub(crate) admin: Admin,
+    pub(crate) name: Arc<str>,
+    pub(crate) peer: Peer,
     /// As in [`Target`].
-    pub(super) queues: u32,
+    pub(crate) queues: u32,
     /// As in [`Target`].
-    pub(super) is_static: bool,
+    pub(crate) is_static: bool,
     deadline: Mutex<RequestDeadline>,
     expiry: ExpiryPolicy,
 }
 
 impl BrokerCaller {
-    pub(super) fn new(admin: &Admin, name: &Arc<str>, peer: Peer, deadline: RequestDeadline) -> Self {
+    pub(crate) fn new(admin: &Admin, name: &Arc<str>, peer: Peer, deadline: RequestDeadline) -> Self {
         Self {
             admin: admin.clone(),
             name: Arc::clone(name),
@@ -141,7 +141,7 @@ impl BrokerCaller {
 
     /// A caller for overlapping requests with large responses. Each request has the whole timeout, and does
     /// not time out while the responses before it are arriving.
-    pub(super) fn pipelined(&self) -> Self {
+    pub(crate) fn pipelined(&self) -> Self {
         let deadline = RequestDeadline::after(self.admin.timeout);
         Self {
             expiry: ExpiryPolicy::OnSilence,
@@ -149,28 +149,28 @@ impl BrokerCaller {
         }
     }
 
-    pub(super) fn deadline(&self) -> RequestDeadline {
+    pub(crate) fn deadline(&self) -> RequestDeadline {
         *self.deadline.lock()
     }
 
     /// Restarts the timeout. Called after each step of work whose number of steps grows with the data.
-    pub(super) fn renew(&self) {
+    pub(crate) fn renew(&self) {
         *self.deadline.lock() = RequestDeadline::after(self.admin.timeout);
     }
 
     /// Runs `reads`, [`MAX_READS`] at a time, until one fails. The results are in their order.
-    pub(super) async fn try_all<T>(
+    pub(crate) async fn try_all<T>(
         &self,
         reads: Vec<impl Future<Output = Result<T, AdminError>>>,
     ) -> Result<Vec<T>, AdminError> {
         stream::iter(reads).buffered(MAX_READS).inspect_ok(|_| self.renew()).try_collect().await
     }
 
-    pub(super) async fn call<O: Operation>(&self, operation: &O) -> Result<O::Response, AdminError> {
+    pub(crate) async fn call<O: Operation>(&self, operation: &O) -> Result<O::Response, AdminError> {
         self.call_with_body(operation, Bytes::new()).await
     }
 
-    pub(super) async fn call_with_body<O: Operation>(
+    pub(crate) async fn call_with_body<O: Operation>(
         &self,
         operation: &O,
         body: Bytes,
@@ -180,13 +180,13 @@ impl BrokerCaller {
         response.await.map_err(|error| self.failure(error))
     }
 
-    pub(super) async fn version(&self) -> Result<ServerVersion, AdminError> {
+    pub(crate) async fn version(&self) -> Result<ServerVersion, AdminError> {
         let version = operation::server_version(&self.admin.client.transport, &self.peer, self.options());
         version.await.map_err(|error| self.failure(error.into()))
     }
 
     /// A queue of `topic`, whose name includes the namespace.
-    pub(super) fn queue<'a>(&'a self, topic: &'a str, queue_id: i32) -> QueueOffsets<'a> {
+    pub(crate) fn queue<'a>(&'a self, topic: &'a str, queue_id: i32) -> QueueOffsets<'a> {
         let client = &self.admin.client;
         let options = self.options();
         let transport = &client.transport;
@@ -204,7 +204,7 @@ impl BrokerCaller {
     }
 
     /// The offset of the first message of a queue that was stored at `time_ms` or later.
-    pub(super) async fn first_from(
+    pub(crate) async fn first_from(
         &self,
         topic: &str,
         queue_id: i32,
@@ -213,23 +213,8 @@ impl BrokerCaller {
         self.queue(topic, queue_id).first_from(time_ms).await.map_err(|error| self.failure(error))
     }
 
-    /// By queue id, those commits of `group` that the broker lists for `topic`, which must not be static.
-    /// Empty if the list fails, or if the number of wanted `queues` is too small to ask for it.
-    pub(super) async fn listed_commits(
-        &self,
-        group: &str,
-        topic: &str,
-        queues: usize,
-    ) -> BTreeMap<i32, Option<i64>> {
-        if queues <= MAX_SINGLE_READS {
-            return BTreeMap::new();
-        }
-        let listed = self.queue(topic, 0).optional().listed_commits(group).await;
-        listed.inspect(|_| self.renew()).unwrap_or_default()
-    }
-
     /// The offsets of the messages that a queue stores.
-    pub(super) async fn range(&self, topic: &str, queue_id: i32) -> Result<Range<i64>, AdminError> {
+    pub(crate) async fn range(&self, topic: &str, queue_id: i32) -> Result<Range<i64>, AdminError> {
         let queue = self.queue(topic, queue_id);
         let start: MinOffset<'_> = queue.header();
         let (start, end) = tokio::try_join!(self.offset(&start), self.end(topic, queue_id))?;
@@ -237,13 +222,13 @@ impl BrokerCaller {
     }
 
     /// The end of a queue. Unlike its start, this needs no answer from a static queue's former brokers.
-    pub(super) async fn end(&self, topic: &str, queue_id: i32) -> Result<i64, AdminError> {
+    pub(crate) async fn end(&self, topic: &str, queue_id: i32) -> Result<i64, AdminError> {
         let queue = self.queue(topic, queue_id);
         let request: MaxOffset<'_> = queue.header();
         Ok(self.offset(&request).await?.unwrap_or(0).max(0))
     }
 
-    pub(super) fn options(&self) -> CallOptions {
+    pub(crate) fn options(&self) -> CallOptions {
         let mut options = CallOptions::from(self.deadline());
         options.admission = Admission::Wait;
         options.expiry = self.expiry;
@@ -251,7 +236,7 @@ impl BrokerCaller {
     }
 
     /// Calls an operation whose response has a body. `content` names the body in an error.
-    pub(super) async fn read<T, O: Operation<Response = Parsed<T>>>(
+    pub(crate) async fn read<T, O: Operation<Response = Parsed<T>>>(
         &self,
         content: &'static str,
         operation: &O,
@@ -262,7 +247,7 @@ impl BrokerCaller {
     }
 
     /// Calls an operation whose response is an offset.
-    pub(super) async fn offset<O: Operation<Response = OffsetResult>>(
+    pub(crate) async fn offset<O: Operation<Response = OffsetResult>>(
         &self,
         operation: &O,
     ) -> Result<Option<i64>, AdminError> {
@@ -270,7 +255,7 @@ impl BrokerCaller {
         self.call(operation).await?.map_err(|error| self.failure(unreadable(error)))
     }
 
-    pub(super) fn failure(&self, error: OperationError) -> AdminError {
+    pub(crate) fn failure(&self, error: OperationError) -> AdminError {
         let failure = PeerFailure::broker_named(&self.name, self.peer.clone(), error);
         AdminError::Broker(Box::new(failure.with_addresses(self.admin.client.routes.addresses())))
     }
@@ -278,4 +263,4 @@ impl BrokerCaller {
 
 /// The maximum number of concurrent reads per broker: half of the threads that a broker uses for admin
 /// requests by default.
-pub(super) const MAX_READS: usize = 8;
+pub(crate) const MAX_READS: usize = 8;

@@ -12,12 +12,9 @@ use std::{
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 
-use super::{
-    error::AdminError,
-    outcome::MAX_READS,
-    read_queue::{PAGE_RECORDS, QueuePage},
-};
+use super::{error::AdminError, outcome::MAX_READS};
 use crate::{
+    cluster::requests::queue_page::{PAGE_RECORDS, QueuePage},
     error::operation::OperationError,
     runtime::futures::{BoxFuture, boxed},
 };
@@ -28,8 +25,7 @@ type PageResult = Result<QueuePage, AdminError>;
 type ReadPage<'a> = Box<dyn Fn(usize, i64) -> BoxFuture<'a, PageResult> + Send + 'a>;
 
 /// Reads the pages of some ranges of offsets, with at most eight requests in flight.
-#[cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "rmq uses it too"))]
-pub struct ReadAhead<'a> {
+pub(crate) struct ReadAhead<'a> {
     read: ReadPage<'a>,
     ranges: Vec<Range<i64>>,
     in_flight: FuturesUnordered<BoxFuture<'a, (Place, PageResult)>>,
@@ -47,7 +43,7 @@ pub struct ReadAhead<'a> {
 
 impl<'a> ReadAhead<'a> {
     /// `read` gets the index of a range, and an offset.
-    pub(super) fn new(
+    pub(crate) fn new(
         ranges: Vec<Range<i64>>,
         read: impl Fn(usize, i64) -> BoxFuture<'a, PageResult> + Send + 'a,
     ) -> Self {
@@ -65,8 +61,7 @@ impl<'a> ReadAhead<'a> {
 
     /// Returns the page at `offset` in the queue of the range `index`. Each call must ask for a later page
     /// than the one before.
-    #[cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "rmq uses it too"))]
-    pub async fn page(&mut self, index: usize, offset: i64) -> PageResult {
+    pub(crate) async fn page(&mut self, index: usize, offset: i64) -> PageResult {
         let wanted = (index, offset);
         let page = match self.take_guess(wanted).await {
             Some(page) => page,

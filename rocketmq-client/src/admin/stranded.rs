@@ -7,22 +7,15 @@ use rocketmq_transport::RequestDeadline;
 
 use super::{
     error::AdminError,
-    group_description::{GroupDescription, StrandedRetries},
+    group_description::GroupDescription,
     handle::Admin,
     outcome::{BrokerCaller, Target},
 };
 use crate::{
     message::queue::RETRY_PREFIX,
-    protocol::{admin::topic_stats::GetTopicStats, consume::receipt_handle::RetryFlag},
+    protocol::admin::topic_stats::GetTopicStats,
+    retry_topics::{stranded::StrandedRetries, topic::RetryTopic},
 };
-
-/// A retry topic that no consumer of the group is known to read.
-struct UnreadTopic {
-    /// The topic name, including the namespace.
-    name: String,
-    /// As [`StrandedRetries::pop_topic`].
-    pop_topic: Option<String>,
-}
 
 impl Admin {
     /// Adds the stranded retries to the description of `group`, whose brokers are `targets`.
@@ -33,11 +26,10 @@ impl Admin {
         mut targets: Vec<Target>,
     ) {
         let topics = &self.unread_retry_topics(group, found);
-        let group = &*self.qualify(group);
         // A broker that has just failed would cost a second timeout.
         targets.retain(|target| found.brokers.iter().any(|it| it.broker == target.name && it.result.is_ok()));
         let read = |broker: BrokerCaller| async move {
-            let reads = topics.iter().map(|topic| unread_in(&broker, group, topic));
+            let reads = topics.iter().map(|topic| unread_in(&broker, topic));
             Ok(broker.try_all(reads.collect()).await?.concat())
         };
         let outcomes = self.fan_out(targets, RequestDeadline::after(self.timeout), read).await;
@@ -46,7 +38,7 @@ impl Admin {
         }
     }
 
-    fn unread_retry_topics(&self, group: &str, found: &GroupDescription) -> Vec<UnreadTopic> {
+    fn unread_retry_topics(&self, group: &str, found: &GroupDescription) -> Vec<RetryTopic<'_>> {
         let group_retries = format!("{RETRY_PREFIX}{group}");
         let is_running = !found.members.is_empty();
         // Only pulling consumers own queues or commit offsets in the group's retry topic. POP consumers do
@@ -61,49 +53,33 @@ impl Admin {
             // exist, since Java's push consumer subscribes to this topic even if the broker makes it pop.
             pulled.extend(subscribed);
         }
+        let namespace = self.client.routes.namespace();
         let mut unread = Vec::new();
         for topic in pulled.into_iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
-            unread.extend([RetryFlag::RetryV1, RetryFlag::RetryV2].map(|kind| UnreadTopic {
-                name: kind.topic_name(&self.qualify(group), &self.qualify(topic)).into_owned(),
-                pop_topic: Some(topic.to_owned()),
-            }));
+            unread.extend(RetryTopic::of_pop(group, topic, namespace));
         }
         if is_running && !reads_group_retries {
-            unread.push(UnreadTopic { name: self.qualify(&group_retries).into_owned(), pop_topic: None });
+            unread.push(RetryTopic::of_members(group, namespace));
         }
         unread
     }
 }
 
-/// The queues of `topic` with messages beyond the offset of `group`.
+/// The queues of `topic` in which retries of its group wait.
 async fn unread_in(
     broker: &BrokerCaller,
-    group: &str,
-    topic: &UnreadTopic,
+    topic: &RetryTopic<'_>,
 ) -> Result<Vec<StrandedRetries>, AdminError> {
     let name = &*topic.name;
     let queues = broker.read("list of offsets", &GetTopicStats { topic: name }).await?.offset_table.0;
     let mut unread = Vec::new();
     for (queue, stored) in queues.iter().filter(|(_, stored)| stored.min_offset < stored.max_offset) {
-        let committed = broker.committed(group, name, queue.queue_id).await?;
-        let offsets = committed.unwrap_or(0).max(stored.min_offset)..stored.max_offset;
-        if !offsets.is_empty() && !is_of_another_group(broker, topic, queue.queue_id).await? {
-            let queue = broker.admin.queue(queue);
-            unread.push(StrandedRetries { queue, offsets, pop_topic: topic.pop_topic.clone() });
-        }
+        let committed = broker.committed(&topic.group, name, queue.queue_id).await?;
+        let at = broker.queue(name, queue.queue_id);
+        let waiting =
+            topic.waiting(at, broker.admin.queue(queue), stored.min_offset..stored.max_offset, committed);
+        unread.extend(waiting.await.map_err(|error| broker.failure(error))?);
+        broker.renew();
     }
     Ok(unread)
-}
-
-/// POP's `%RETRY%billing_orders` is also the name of the retry topic of a group `billing_orders`.
-async fn is_of_another_group(
-    broker: &BrokerCaller,
-    topic: &UnreadTopic,
-    queue_id: i32,
-) -> Result<bool, AdminError> {
-    if topic.pop_topic.is_none() || RetryFlag::of_topic(&topic.name) == RetryFlag::RetryV2 {
-        return Ok(false);
-    }
-    let namesake = topic.name.trim_start_matches(RETRY_PREFIX);
-    Ok(broker.committed(namesake, &topic.name, queue_id).await?.is_some())
 }

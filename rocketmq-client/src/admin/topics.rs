@@ -169,7 +169,7 @@ impl Admin {
 /// The topic names passed to these methods include the namespace.
 impl BrokerCaller {
     /// `None` if the broker does not have the topic.
-    pub(super) async fn topic_config(&self, topic: &str) -> Result<Option<TopicConfigBody>, AdminError> {
+    pub(crate) async fn topic_config(&self, topic: &str) -> Result<Option<TopicConfigBody>, AdminError> {
         match self.read("settings", &GetTopicConfig { topic }).await {
             Err(AdminError::Broker(failure)) if failure.error().is_unsupported() => {
                 Ok(self.read("settings", &GetAllTopicConfigs).await?.topic_config_table.remove(topic))
@@ -258,12 +258,12 @@ impl BrokerCaller {
         is_compacted: bool,
     ) -> Result<u64, AdminError> {
         let listed =
-            &if queues.len() > MAX_SINGLE_READS { self.exact_ranges(topic).await } else { BTreeMap::new() };
+            if queues.len() > MAX_SINGLE_READS { self.exact_ranges(topic).await } else { BTreeMap::new() };
+        let listed = BTreeMap::from_iter(listed.into_iter().map(|(id, range)| {
+            let first = if is_compacted { 0 } else { range.start.min(range.end) };
+            (id.cast_unsigned(), range.end.abs_diff(first))
+        }));
         let count = |id: u32| async move {
-            if let Some(range) = listed.get(&id.cast_signed()) {
-                let first = if is_compacted { 0 } else { range.start.min(range.end) };
-                return Ok(range.end.abs_diff(first));
-            }
             let end = self.end(topic, id.cast_signed()).await?;
             if is_compacted || end == 0 {
                 return Ok(end.unsigned_abs());
@@ -272,7 +272,11 @@ impl BrokerCaller {
             let first = first.map_err(|error| self.failure(error))?.unwrap_or(0);
             Ok(end.abs_diff(first.clamp(0, end)))
         };
-        Ok(self.try_all(queues.map(count).collect()).await?.into_iter().fold(0, u64::saturating_add))
+        Ok(self
+            .listed_or_read(queues.collect(), &listed, count)
+            .await?
+            .into_iter()
+            .fold(0, u64::saturating_add))
     }
 
     /// By queue id, those listed ranges of `topic` that are exact. Empty if a request fails.

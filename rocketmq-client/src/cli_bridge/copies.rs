@@ -8,7 +8,6 @@ use crate::{
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         validate,
     },
-    protocol::consume::receipt_handle::RetryFlag,
 };
 
 /// The property in which a copy records the id of its original. A copy of a copy keeps it.
@@ -33,21 +32,13 @@ pub fn complete<'p>(copy: &mut Message, id: &str, stored: impl IntoIterator<Item
 /// The name of a topic or a group as the brokers of `client` know it.
 #[must_use]
 pub fn qualified(client: &Client, name: &str) -> String {
-    client.namespace().qualify(name).into_owned()
+    client.0.routes.namespace().qualify(name).into_owned()
 }
 
 /// Whether brokers accept `name` for a group of `client`.
 #[must_use]
 pub fn is_group(client: &Client, name: &str) -> bool {
     validate::is_group(&qualified(client, name))
-}
-
-/// The topics in which the retries of `group` for `topic` can wait: that of its members, and the two of POP.
-#[must_use]
-pub fn retry_topics(client: &Client, group: &str, topic: &str) -> [String; 3] {
-    let [group, topic] = [group, topic].map(|name| qualified(client, name));
-    let of_pop = |kind: RetryFlag| kind.topic_name(&group, &topic).into_owned();
-    [format!("{RETRY_PREFIX}{group}"), of_pop(RetryFlag::RetryV1), of_pop(RetryFlag::RetryV2)]
 }
 
 /// Reserved properties that the senders of other clients set for their consumers.

@@ -5,6 +5,7 @@ pub(crate) mod log_position;
 pub(crate) mod message_copy;
 pub(crate) mod optional;
 pub(crate) mod queue_offsets;
+pub(crate) mod queue_page;
 pub(crate) mod retry;
 pub(crate) mod retry_queues;
 pub(crate) mod topic_offsets;

@@ -12,7 +12,7 @@ use super::{
     probe::Probe,
 };
 use crate::{
-    compatibility::{Feature, OLDEST_SUPPORTED, ServerVersion},
+    compatibility::{Feature, Release, ServerVersion},
     error::operation::OperationError,
     observe::command::fill_all,
     protocol::{
@@ -297,7 +297,7 @@ fn check_pop(
             ("POP is off, because timerWheelEnable is false", "Set it to true and restart the broker")
         }
         // A POP would create the group, so the doctor cannot try whether the clocks agree.
-        Some(true) if version.needs_born_time() && flag(settings, "authorizationEnabled") == Some(true) => {
+        Some(true) if needs_born_time(version) && flag(settings, "authorizationEnabled") == Some(true) => {
             return list.note(
                 "pop",
                 "the broker serves POP, but 5.3 with authorization times long polls by the client's clock: keep \
@@ -314,8 +314,16 @@ fn check_pop(
     }
 }
 
+/// Whether the server, if it has authorization, measures the poll time of a POP from the client's clock.
+const fn needs_born_time(version: ServerVersion) -> bool {
+    matches!(version.release(), Some(Release(5, 3, _)))
+}
+
 fn flag(settings: &Settings, name: &str) -> Option<bool> {
     settings.get(name)?.parse().ok()
 }
 
 type Settings = BTreeMap<String, String>;
+
+/// The oldest release that this client is made for.
+const OLDEST_SUPPORTED: Release = Release(4, 9, 0);

@@ -5,14 +5,12 @@ use rocketmq_transport::Peer;
 
 use super::{check::Checklist, probe::Probe};
 use crate::{
+    cli_bridge::protocol::delayed::{GetDelayOffsets, GetTimerCounts, SCHEDULE_TOPIC},
     cluster::requests::queue_offsets::QueueOffsets,
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
     message::{namespace::is_shared, queue::MessageQueue},
-    protocol::{
-        admin::delayed::{GetDelayOffsets, GetTimerCounts, SCHEDULE_TOPIC},
-        offsets::offset::MaxOffset,
-    },
+    protocol::offsets::offset::MaxOffset,
 };
 
 /// `levels` is the setting `messageDelayLevel` of `broker`, if it is known.

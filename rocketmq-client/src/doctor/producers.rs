@@ -9,7 +9,7 @@ use super::{
     probe::Probe,
 };
 use crate::{
-    error::operation::OperationError, protocol::admin::producer_connections::GetProducerConnections,
+    cli_bridge::protocol::producer_connections::GetProducerConnections, error::operation::OperationError,
 };
 
 /// Checks the masters among `servers`, up to `at_once` at a time.

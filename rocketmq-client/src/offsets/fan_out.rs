@@ -51,12 +51,12 @@ use crate::{
 
 /// The limits of one call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CallLimits {
+pub(crate) struct CallLimits {
     pub(super) time: TimeLimit,
     /// Whether the timeout restarts for a broker whenever it returns an offset.
-    pub(super) restarts: bool,
+    pub(crate) restarts: bool,
     /// The number of reads at each broker at the same time.
-    pub(super) concurrency: NonZeroUsize,
+    pub(crate) concurrency: NonZeroUsize,
     pub(super) servers: Servers,
 }
 

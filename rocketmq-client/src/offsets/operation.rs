@@ -35,6 +35,7 @@ pub(super) enum OffsetOperation {
     FirstStored { group: Arc<str> },
     EndBefore { time: Instant, group: Arc<str> },
     Committed { group: Arc<str>, otherwise: Uncommitted },
+    Reported { group: Arc<str> },
     Commit { group: Arc<str>, offsets: HashMap<MessageQueue, i64> },
 }
 
@@ -65,6 +66,7 @@ impl OffsetOperation {
             Self::FirstStored { group }
             | Self::EndBefore { group, .. }
             | Self::Committed { group, .. }
+            | Self::Reported { group }
             | Self::Commit { group, .. } => Some(group),
         }
     }
@@ -75,7 +77,7 @@ impl OffsetOperation {
             Self::Earliest | Self::FirstStored { .. } => "earliest",
             Self::Latest | Self::EndBefore { .. } => "latest",
             Self::AtTime { .. } => "at_time",
-            Self::Committed { .. } => "committed",
+            Self::Committed { .. } | Self::Reported { .. } => "committed",
             Self::Commit { .. } => "commit",
         }
     }

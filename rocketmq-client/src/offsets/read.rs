@@ -15,7 +15,7 @@
 //!
 //! | | a consumer | any other caller |
 //! |---|---|---|
-//! | a read counts towards | its group's limit | the limit that these callers share |
+//! | a read counts towards | one of its group's two limits | the limit that these callers share |
 //! | a commit counts towards | no limit | the same limit |
 //! | an abandoned read keeps its permit | no | yes |
 //! | an abandoned commit keeps its permit | yes, unless the broker has stored the offset | yes |
@@ -287,6 +287,9 @@ impl QueueReader {
             OffsetOperation::Committed { group, otherwise } => {
                 at.committed(&namespace.qualify(group), *otherwise).await
             }
+            OffsetOperation::Reported { group } => {
+                Ok(at.reported(&namespace.qualify(group), Uncommitted::NotFound).await?.0)
+            }
             OffsetOperation::Commit { group, offsets } => {
                 let group = namespace.qualify(group);
                 let offset = offsets[queue];
@@ -317,7 +320,7 @@ impl QueueReader {
                 Some(self.is_stored(group, peer, queue, offsets[queue]))
             }
             // A consumer's queue stalls until the read is retried, and the response may never come.
-            (Reader::Consumer(_), _) => return,
+            (Reader::Consumer(_) | Reader::Check(_), _) => return,
         };
         let ended = async move {
             tokio::select! {

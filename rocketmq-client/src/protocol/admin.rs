@@ -5,13 +5,9 @@ pub(crate) mod cluster_info;
 pub(crate) mod consume_directly;
 pub(crate) mod consumer_connections;
 pub(crate) mod create_topic;
-#[cfg(feature = "cli")]
-pub(crate) mod delayed;
 pub(crate) mod delete_topic;
 pub(crate) mod group_config;
 pub(crate) mod group_progress;
-#[cfg(feature = "cli")]
-pub(crate) mod producer_connections;
 pub(crate) mod query;
 pub(crate) mod queue_history;
 pub(crate) mod reading;

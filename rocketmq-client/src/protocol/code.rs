@@ -49,12 +49,6 @@ pub(crate) const NOTIFY_CONSUMER_IDS_CHANGED: Code = Code(40);
 pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
 /// Releases queue locks.
 pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
-/// Asks how far a broker has delivered the messages of each delay level.
-#[cfg(feature = "cli")]
-pub(crate) const GET_ALL_DELAY_OFFSET: Code = Code(45);
-/// Asks for the number of messages in a broker's timer.
-#[cfg(feature = "cli")]
-pub(crate) const GET_TIMER_METRICS: Code = Code(61);
 /// Checks whether the broker supports a filter.
 pub(crate) const CHECK_CLIENT_CONFIG: Code = Code(46);
 /// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.
@@ -87,9 +81,6 @@ pub(crate) const QUERY_CONSUME_TIME_SPAN: Code = Code(303);
 pub(crate) const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: Code = Code(201);
 /// Returns the connections and the subscriptions of a consumer group.
 pub(crate) const GET_CONSUMER_CONNECTION_LIST: Code = Code(203);
-/// Returns the connections of a producer group.
-#[cfg(any(feature = "cli", feature = "embedded-broker"))]
-pub(crate) const GET_PRODUCER_CONNECTION_LIST: Code = Code(204);
 /// Returns the settings of one consumer group (since 5.0).
 pub(crate) const GET_SUBSCRIPTIONGROUP_CONFIG: Code = Code(352);
 /// Returns the queues that the broker assigns to a member, and their mode (since 5.0).
@@ -150,9 +141,6 @@ pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
 pub(crate) const INVALID_PARAMETER: Code = Code(29);
 /// The consumer group has no members.
 pub(crate) const CONSUMER_NOT_ONLINE: Code = Code(206);
-/// A member has not responded to a request that the broker has passed on.
-#[cfg(feature = "cli")]
-pub(crate) const CONSUME_MSG_TIMEOUT: Code = Code(207);
 /// The acked offset is outside the queue.
 pub(crate) const NO_MESSAGE: Code = Code(208);
 /// The broker is already holding too many long polls.

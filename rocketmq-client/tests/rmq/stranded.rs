@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageFilter, MessageQueue};
+use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageDelivery, MessageFilter, MessageQueue};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -102,6 +102,38 @@ async fn the_retries_of_a_group_whose_name_ends_with_the_topic_are_left_alone() 
     assert_eq!(stranded(&broker).await, Some(3));
     commit_in_retry_topic(&broker, "g_t").await;
     assert_eq!(stranded(&broker).await, None);
+}
+
+#[tokio::test]
+async fn a_copy_is_incomplete_only_while_retries_of_its_own_group_wait() {
+    let (source, target) = (with_pop_retries().await, with_pop_retries().await);
+    let copy = format!("copy -t t -g g --to-namesrv {}", target.namesrv());
+    assert!(run(&source, &copy, 1).await.err.contains("3 retries"));
+    commit_in_retry_topic(&source, "g_t").await;
+    run(&source, &copy, 0).await;
+}
+
+#[tokio::test]
+async fn in_a_retry_topic_that_both_groups_have_read_only_the_groups_own_retries_are_stranded() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).topic("other", 1).delay_levels([Duration::ZERO]);
+    let broker = broker.start().await.unwrap();
+    for (topic, group) in [("t", "g"), ("other", "g_t")] {
+        run(&broker, &format!("produce -t {topic}"), 0).await;
+        run(&broker, &format!("consume -t {topic} -g {group} --mode group --count 1"), 0).await;
+        commit_in_retry_topic(&broker, group).await;
+    }
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+    let queue = MessageQueue::new("%RETRY%g_t", "broker-0", 0);
+    client.offsets().timeout(PATIENCE).commit("g", [(queue, 0)]).await.into_complete().unwrap();
+    run(&broker, "produce -t other", 0).await;
+    let member = client.group_consumer("g_t").subscribe("other", MessageFilter::All).max_attempts(9);
+    let member = member.build().unwrap();
+    MessageDelivery::settle(member.receive().await.unwrap(), Err("a worm".into())).await.unwrap();
+    broker.wait_for_stored("%RETRY%g_t", 1, PATIENCE).await.unwrap();
+    member.shutdown(PATIENCE).await;
+    assert_eq!(stranded(&broker).await, None);
+    run(&broker, "produce -t %RETRY%g_t --count 2", 0).await;
+    assert_eq!(stranded(&broker).await, Some(2));
 }
 
 #[tokio::test]

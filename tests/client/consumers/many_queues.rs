@@ -1,6 +1,6 @@
-//! Consumers whose idle long polls reach the transport's limits.
+//! Consumers of many queues: their idle long polls, and their commits.
 
-use rocketmq_client::PullConsumer;
+use rocketmq_client::{MessageDelivery as _, PullConsumer};
 use rocketmq_transport::{TransportConfig, test_support::LogSink};
 use tokio::time::{sleep, timeout};
 
@@ -8,7 +8,8 @@ use super::vocabulary::{Kind, Settings, test_for};
 use crate::support::{
     group_brokers::Capacity,
     group_network::{Cluster, logged},
-    network::PULL,
+    network::{MS, PULL},
+    sweep,
     values::{MINUTE, SECOND, queue},
 };
 
@@ -40,5 +41,21 @@ async fn a_long_poll_that_waits_for_admission_gets_a_warning<C: Kind>() {
         assert!(timeout(MINUTE, consumer.receive()).await.is_err());
         assert_eq!(logged(&log, "long_poll_limit"), warns);
         consumer.shutdown(SECOND).await;
+    }
+}
+
+test_for!([group, pull]: the_last_commit_of_many_distant_queues_fits_into_a_shutdown);
+
+async fn the_last_commit_of_many_distant_queues_fits_into_a_shutdown<C: Kind>() {
+    for (queues, latency) in sweep::cases([(256, 100 * MS), (1_000, 25 * MS)]) {
+        let cluster = Cluster::with(queues, 1);
+        let host = cluster.host();
+        host.path().latency = latency;
+        let consumer = C::of(&host.client().build().expect("valid settings"), Settings::default());
+        for _ in 0..queues {
+            consumer.receive().await.expect("a message").settle(Ok(())).await.expect("an ack");
+        }
+        consumer.shutdown(4 * SECOND).await;
+        assert_eq!((0..queues).filter(|id| cluster.committed(*id) == 1).count(), queues as usize);
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::{
     group_brokers::MAX_OFFSET,
     group_network::{Cluster, Fault, GROUP, member},
-    network::{self, SEND},
+    network::{self, COMMITTED, SEND},
     values::{MINUTE, SECOND},
 };
 
@@ -163,4 +163,32 @@ async fn a_retry_that_arrives_after_hours_is_moved_too() {
     timeout(140 * MINUTE, consumer.receive_and_ack()).await.expect_err("no message");
     cluster.brokers().queue(&MessageQueue::new(OF_POP, "a", 0)).committed = Some(9);
     assert_eq!(timeout(31 * MINUTE, consumer.receive_and_ack()).await.unwrap().unwrap().topic(), "orders");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_that_wait_through_a_long_deployment_are_moved_soon_after_it() {
+    let cluster = cluster_with(OF_MEMBERS, Some(7));
+    cluster.brokers().other_members.push("10.0.0.9@java".into());
+    let consumer = POP(&cluster.host().client().build().unwrap());
+    timeout(4 * MINUTE, consumer.receive_and_ack()).await.expect_err("no message");
+    assert_eq!(cluster.brokers().log.len(), 10);
+    cluster.brokers().other_members.clear();
+    // The consumer registers again only two minutes after it has last seen such a member.
+    drop(timeout(3 * MINUTE, consumer.receive_and_ack()).await);
+    sleep(SECOND).await;
+    assert_eq!(cluster.brokers().queue(&MessageQueue::new(OF_MEMBERS, "a", 0)).committed, Some(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn checks_become_rare_if_no_retries_wait_or_the_consumer_may_not_move_them() {
+    for (committed, build) in [(Some(10), MEMBER), (None, MEMBER), (Some(7), PULL)] {
+        let cluster = cluster_with(OF_POP, committed);
+        let host = cluster.host();
+        let consumer = build(&host.client().build().unwrap());
+        timeout(4 * MINUTE, consumer.receive_and_ack()).await.expect_err("no message");
+        let reads =
+            host.seen(COMMITTED).into_iter().filter(|it| it.field("topic").as_deref() == Some(OF_POP));
+        let reads = reads.count();
+        assert!((3..=9).contains(&reads), "{committed:?}: {reads}");
+    }
 }

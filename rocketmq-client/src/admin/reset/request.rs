@@ -1,7 +1,7 @@
 //! Moving the offsets of a consumer group, with or without running members.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -367,19 +367,9 @@ impl Reset {
 
     /// The committed offset of each of the queues with these `ids`.
     async fn committed(&self, broker: &BrokerCaller, ids: Vec<u32>) -> Result<Vec<Option<i64>>, AdminError> {
-        let listed = if broker.is_static {
-            BTreeMap::new()
-        } else {
-            broker.listed_commits(&self.group, &self.topic, ids.len()).await
-        };
-        let listed = &listed;
-        let read = |id: i32| async move {
-            match listed.get(&id) {
-                Some(committed) => Ok(*committed),
-                None => broker.committed(&self.group, &self.topic, id).await,
-            }
-        };
-        broker.try_all(ids.into_iter().map(u32::cast_signed).map(read).collect()).await
+        broker
+            .commits(&self.group, ids.into_iter().map(|id| (&*self.topic, id.cast_signed())).collect())
+            .await
     }
 
     /// For a reset by time, advances the target of each of `queues` to that time.

@@ -41,6 +41,9 @@ type ReadsByBroker = HashMap<(Peer, Reader), Arc<BrokerReads>>;
 pub(crate) enum Reader {
     /// A consumer of this group.
     Consumer(Arc<str>),
+    /// A consumer of this group that checks its stored offsets, which its commits wait for. Brokers keep these
+    /// offsets in memory, so the limit is [`CHECK_FACTOR`] times as high.
+    Check(Arc<str>),
     /// Any other caller, such as the application. These share one limit.
     Other,
 }
@@ -49,13 +52,13 @@ impl Reader {
     /// The group, if the caller is a consumer.
     pub(crate) const fn group(&self) -> Option<&Arc<str>> {
         match self {
-            Self::Consumer(group) => Some(group),
+            Self::Consumer(group) | Self::Check(group) => Some(group),
             Self::Other => None,
         }
     }
 
     pub(crate) const fn is_consumer(&self) -> bool {
-        matches!(self, Self::Consumer(_))
+        self.group().is_some()
     }
 }
 
@@ -124,6 +127,11 @@ impl ReadLimits {
 
     pub(crate) const fn max(&self) -> NonZeroUsize {
         self.max
+    }
+
+    /// The limit of `reader` at each broker.
+    pub(crate) const fn max_of(&self, reader: &Reader) -> NonZeroUsize {
+        if matches!(reader, Reader::Check(_)) { self.max.saturating_mul(CHECK_FACTOR) } else { self.max }
     }
 
     /// Waits until no other request of `owner` does `what` at `peer`. Cancel safe.
@@ -212,7 +220,7 @@ impl ReadLimits {
                 || broker.activity.borrow().answered_at.is_some_and(|at| at.elapsed() < MAX_SILENCE)
         });
         let broker = Arc::new(BrokerReads {
-            permits: Arc::new(Semaphore::new(self.max.get().min(Semaphore::MAX_PERMITS))),
+            permits: Arc::new(Semaphore::new(self.max_of(reader).get().min(Semaphore::MAX_PERMITS))),
             reserved: Mutex::default(),
             ended: Notify::new(),
             activity: watch::Sender::default(),
@@ -257,3 +265,6 @@ impl Drop for Reservation {
         self.broker.ended.notify_waiters();
     }
 }
+
+/// With the default limit, a consumer checks as many offsets at a time as it commits.
+const CHECK_FACTOR: NonZeroUsize = NonZeroUsize::new(8).expect("not zero");

@@ -83,6 +83,20 @@ impl<'a> QueueOffsets<'a> {
         self.call(request).await?.0.map_err(unreadable)
     }
 
+    /// The broker's response about the offset of `group`, and its version. Version 4 may report 0 for a
+    /// missing offset, whatever `otherwise` says.
+    pub(crate) async fn reported(
+        &self,
+        group: &str,
+        otherwise: Uncommitted,
+    ) -> Result<(Option<i64>, ServerVersion), OperationError> {
+        let (topic, broker) = (self.topic.into(), self.broker.into());
+        let request =
+            CommittedOffset { group: group.into(), topic, queue_id: self.queue_id, otherwise, broker };
+        let (offset, version) = self.call(&request).await?;
+        Ok((offset.map_err(unreadable)?, version))
+    }
+
     /// The offset that `group` has committed. If it has none, `otherwise` applies.
     pub(crate) fn committed<'f>(
         &'f self,
@@ -90,13 +104,7 @@ impl<'a> QueueOffsets<'a> {
         otherwise: Uncommitted,
     ) -> BoxFuture<'f, Result<Option<i64>, OperationError>> {
         boxed(async move {
-            let topic = self.topic.into();
-            let queue_id = self.queue_id;
-            let broker = self.broker.into();
-            let (offset, version) = self
-                .call(&CommittedOffset { group: group.into(), topic, queue_id, otherwise, broker })
-                .await?;
-            let offset = offset.map_err(unreadable)?;
+            let (offset, version) = self.reported(group, otherwise).await?;
             if offset != Some(0) || otherwise == Uncommitted::Zero || !version.lacks(Feature::NO_OFFSET) {
                 return Ok(offset);
             }

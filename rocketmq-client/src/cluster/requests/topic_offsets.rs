@@ -2,7 +2,20 @@
 //!
 //! These requests are a shortcut. A server may refuse them, and their responses may leave queues out, so
 //! callers read the remaining queues one by one. They must not be used for a static topic, because they
-//! describe its physical queues.
+//! describe its physical queues. Consumers do not use them: they need a further permission, and take one of
+//! the broker's admin threads.
+//!
+//! The list of a group's offsets has a 0 both for a commit of 0 and for a queue without a commit. A second
+//! list, of time lags, tells most of them apart. For it the broker looks up the group's next message: the one
+//! at the committed offset, or at -1 if there is no commit.
+//!
+//! | the queue | the next message | the 0 stands for |
+//! |---|---|---|
+//! | has never had a message | is not looked up, since there is no lag | a commit |
+//! | has never had a message | is missing | no commit |
+//! | still has its first message | is found | a commit |
+//! | still has its first message | is missing | probably no commit |
+//! | has lost its first message | is missing either way | unknown |
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -41,7 +54,6 @@ impl QueueOffsets<'_> {
         boxed(async move {
             let request = GetConsumeStats { group, topic: Some(self.topic) };
             let mut listed = self.list(&request).await?.offset_table.0;
-            // The list has a 0 for a queue without an offset, too.
             let mut zeros = BTreeMap::new();
             let has_commits = listed.values().any(|it| it.consumer_offset > 0);
             if listed.values().filter(|it| it.consumer_offset == 0).count() > MAX_SINGLE_READS
@@ -61,10 +73,8 @@ impl QueueOffsets<'_> {
         })
     }
 
-    /// By queue id, what a listed offset of 0 stands for. `has_commits` says whether others are listed too.
-    ///
-    /// To compute a time lag, the broker looks up the message at the committed offset, or at -1 if there is
-    /// none. So a queue that has no lag, or whose next message is found, has a commit.
+    /// By queue id, what a listed offset of 0 stands for, by the table above. `has_commits` says whether the
+    /// group has an offset above 0 in any queue.
     async fn meanings_of_zero(
         &self,
         group: &str,

@@ -36,7 +36,10 @@ use crate::{
         filter::MessageFilter,
         flow::window::Window,
         long_poll::warn_if_queued,
-        offsets::position::{QueuePosition, log_move},
+        offsets::{
+            position::{QueuePosition, log_move},
+            store::OffsetStore,
+        },
     },
     error::operation::OperationError,
     message::queue::MessageQueue,
@@ -191,8 +194,7 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
         });
         let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(|state| state.cursor.seek_epoch())));
         let at = Instant::now();
-        let offsets =
-            store.read(Uncommitted::NotFound, queues.iter().map(|queue| queue.name.clone()).collect()).await;
+        let offsets = read_stored(&store, &queues).await;
         let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
             if let Err(error) = &offset {
                 queue.update(|state| state.stored.record_error(error.to_string().into()));
@@ -216,6 +218,25 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
         });
         join_all(readings.map(Reading::compare)).await;
     })
+}
+
+/// Reads the offsets of `queues`. An old broker reports a missing offset as 0, and telling the two apart is
+/// costly. So that is done only where a 0 would come as a surprise.
+async fn read_stored(store: &OffsetStore, queues: &[Queue]) -> Vec<Result<Option<i64>, OffsetError>> {
+    let names = queues.iter().map(|queue| store.client.routes.current(&queue.name)).collect();
+    let reported = store.offsets.reported(&store.group, names).await;
+    let mut offsets = Vec::from_iter(reported.into_iter().map(|(_, offset)| offset));
+    let (doubted, slots): (Vec<_>, Vec<_>) = queues
+        .iter()
+        .zip(&mut offsets)
+        .filter(|(_, offset)| matches!(offset, Ok(Some(0))))
+        .filter(|(queue, _)| queue.read(|state| state.stored.is_expected(0)) == Some(false))
+        .map(|(queue, offset)| (queue.name.clone(), offset))
+        .unzip();
+    for (slot, verified) in slots.into_iter().zip(store.read(Uncommitted::NotFound, doubted).await) {
+        *slot = verified;
+    }
+    offsets
 }
 
 /// What the master had stored for a queue.

@@ -10,15 +10,11 @@ use std::{collections::BTreeSet, iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Excerpt, Peer};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::store::OffsetStore;
 use crate::{
     address::identity::{hands_over, takes_a_share},
-    admin::{
-        Admin, StrandedRetries,
-        recover::{Recovered, Recovery},
-    },
     cluster::requests::{optional::optional_call, queue_offsets::QueueOffsets},
     compatibility::Feature,
     error::operation::OperationError,
@@ -29,12 +25,17 @@ use crate::{
     offsets::readable_queues,
     protocol::{
         code,
-        consume::{consumer_list::ConsumerGroup, receipt_handle::RetryFlag},
+        consume::consumer_list::ConsumerGroup,
         offsets::{
             committed_offset::Uncommitted,
             offset::{MaxOffset, MinOffset},
         },
         operation,
+    },
+    retry_topics::{
+        recovery::{Recovered, Recovery, RetryQueue},
+        stranded::StrandedRetries,
+        topic::{Owner, RetryTopic},
     },
     runtime::futures::{BoxFuture, boxed},
 };
@@ -59,32 +60,26 @@ pub(crate) fn watch<'a>(
     topics: &[Arc<str>],
     own: OwnRetries<'a>,
 ) -> BoxFuture<'a, ()> {
-    let group = store.client.routes.namespace().qualify(&store.group).into_owned();
-    let watch = Watch { store, group, own };
+    let watch = Watch { store, own };
     let sources = watch.sources(topics);
     boxed(async move { watch.run(&sources).await })
 }
 
 struct Watch<'a> {
     store: &'a OffsetStore,
-    /// Includes the namespace.
-    group: String,
     own: OwnRetries<'a>,
 }
 
 /// A retry topic that the consumer does not read.
-struct Source {
+struct Source<'a> {
     /// The subscribed topic.
     topic: Arc<str>,
-    /// Includes the namespace.
-    name: Arc<str>,
-    /// `None` for the retry topic of members.
-    pop: Option<RetryFlag>,
+    retries: RetryTopic<'a>,
 }
 
 /// The unread messages in one queue of a [`Source`].
 struct Unread<'a> {
-    source: &'a Source,
+    source: &'a Source<'a>,
     master: Peer,
     retries: StrandedRetries,
     /// Whether the group has an offset in the queue.
@@ -94,40 +89,42 @@ struct Unread<'a> {
 /// What has become of [`Unread`] messages.
 enum Verdict {
     Moved,
-    /// Another consumer reads or moves them, or they belong to another group.
+    /// Another consumer of this kind moves them, or they belong to another group.
     Left,
+    /// A consumer of the other kind is still running. They have to be moved once it has stopped.
+    Contested,
     /// The consumer cannot move them yet, for this reason.
     Delayed(String),
     /// The consumer may not move them, for this reason.
     Stranded(String),
 }
 
-impl Watch<'_> {
-    fn sources(&self, topics: &[Arc<str>]) -> Vec<Source> {
-        let namespace = self.store.client.routes.namespace();
+impl<'a> Watch<'a> {
+    fn sources(&self, topics: &[Arc<str>]) -> Vec<Source<'a>> {
+        let OffsetStore { client, group, .. } = self.store;
+        let namespace = client.routes.namespace();
         let mut sources = Vec::new();
         for topic in topics.iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
-            let mut add =
-                |name: &str, pop| sources.push(Source { topic: Arc::clone(topic), name: name.into(), pop });
+            let source = |retries| Source { topic: Arc::clone(topic), retries };
             if !matches!(self.own, OwnRetries::Group { .. }) {
-                add(&format!("{RETRY_PREFIX}{}", self.group), None);
+                sources.push(source(RetryTopic::of_members(group, namespace)));
             }
             if !matches!(self.own, OwnRetries::Pop { .. }) {
-                for flag in [RetryFlag::RetryV1, RetryFlag::RetryV2] {
-                    add(&flag.topic_name(&self.group, &namespace.qualify(topic)), Some(flag));
-                }
+                sources.extend(RetryTopic::of_pop(group, topic, namespace).map(source));
             }
         }
         sources
     }
 
-    async fn run(&self, sources: &[Source]) {
+    async fn run(&self, sources: &[Source<'_>]) {
         let mut warned = BTreeSet::new();
         let mut pause = FIRST_PAUSE;
+        // Since when each check has met an obstacle.
+        let mut delayed_since = None;
         loop {
             sleep(pause).await;
-            let is_overdue = pause >= OVERDUE_PAUSE;
             pause = MAX_PAUSE.min(pause * PAUSE_FACTOR);
+            let since = delayed_since.take().unwrap_or_else(Instant::now);
             let mut found = Vec::new();
             for source in sources {
                 found.extend(self.unread_in_topic(source).await);
@@ -136,19 +133,23 @@ impl Watch<'_> {
                 sleep(STANDSTILL).await;
             }
             for unread in &found {
-                let Source { topic, name, .. } = unread.source;
-                let reason = match self.recover(unread).await {
-                    Verdict::Moved => {
-                        // Further retries are probably on their way.
-                        pause = FIRST_PAUSE * PAUSE_FACTOR;
-                        continue;
-                    }
-                    Verdict::Delayed(reason) if is_overdue => reason,
-                    Verdict::Left | Verdict::Delayed(_) => continue,
+                let verdict = self.recover(unread).await;
+                // The pause grows only while there is nothing for this consumer to move.
+                match verdict {
+                    // Further retries are probably on their way.
+                    Verdict::Moved => pause = pause.min(FIRST_PAUSE * PAUSE_FACTOR),
+                    Verdict::Contested => pause = FIRST_PAUSE,
+                    Verdict::Delayed(_) => (pause, delayed_since) = (FIRST_PAUSE, Some(since)),
+                    Verdict::Left | Verdict::Stranded(_) => {}
+                }
+                let reason = match verdict {
+                    Verdict::Delayed(reason) if since.elapsed() >= OVERDUE => reason,
                     Verdict::Stranded(reason) => reason,
+                    _ => continue,
                 };
+                let Source { topic, retries: RetryTopic { name, .. } } = unread.source;
                 if warned.insert(name) {
-                    let of_topic = found.iter().filter(|it| it.source.name == *name);
+                    let of_topic = found.iter().filter(|it| it.source.retries.name == *name);
                     let messages = of_topic.map(|it| it.retries.count()).fold(0, u64::saturating_add);
                     tracing::warn!(
                         event = "retries_stranded", group = %self.store.group, %topic, retry_topic = %name,
@@ -161,10 +162,10 @@ impl Watch<'_> {
     }
 
     /// Failed queries find nothing, so the consumer does not need permission for them.
-    async fn unread_in_topic<'s>(&self, source: &'s Source) -> Vec<Unread<'s>> {
+    async fn unread_in_topic<'s>(&self, source: &'s Source<'s>) -> Vec<Unread<'s>> {
         let mut found = Vec::new();
-        let Some(route) = self.store.client.routes.uncached(&source.name).await else { return found };
-        for queue in readable_queues(&source.name, &route) {
+        let Some(route) = self.store.client.routes.uncached(&source.retries.name).await else { return found };
+        for queue in readable_queues(&source.retries.name, &route) {
             let broker = route.broker_datas.iter().find(|broker| broker.broker_name == queue.broker());
             if let Some(master) = broker.and_then(|broker| broker.master()?.parse().ok()) {
                 found.extend(self.unread_in_queue(source, queue, master).await);
@@ -175,12 +176,13 @@ impl Watch<'_> {
 
     async fn unread_in_queue<'s>(
         &self,
-        source: &'s Source,
+        source: &'s Source<'s>,
         queue: MessageQueue,
         master: Peer,
     ) -> Option<Unread<'s>> {
         let transport = &self.store.client.transport;
-        if source.pop.is_some()
+        let topic = &source.retries;
+        if topic.pop_topic.is_some()
             && operation::server_version(transport, &master, optional_call()).await.ok()?.lacks(Feature::POP)
         {
             return None;
@@ -190,17 +192,16 @@ impl Watch<'_> {
             Err(OperationError::Answer { code: code::NO_PERMISSION, .. }) => None,
             end => Some(end.ok()?.filter(|end| *end > 0)?),
         };
-        let otherwise = if source.pop.is_some() { Uncommitted::NotFound } else { Uncommitted::Zero };
-        let committed = at.committed(&self.group, otherwise).await.ok()?;
+        let otherwise = if topic.pop_topic.is_some() { Uncommitted::NotFound } else { Uncommitted::Zero };
+        let committed = at.committed(&topic.group, otherwise).await.ok()?;
         let stored = match end {
             Some(end) if committed >= Some(end) => return None,
             Some(end) => at.offset::<MinOffset<'_>>(&at.header()).await.ok()??..end,
-            None => self.admin().retry_offsets(&queue, committed?, &master).await.ok()?,
+            // Unlike a query, a pull needs only the permission to consume.
+            None => self.queue(topic, &queue, &master).page(committed?).await.ok()?.offsets,
         };
-        let offsets = stored.start.max(committed.unwrap_or(0))..stored.end;
-        let retries =
-            StrandedRetries { queue, offsets, pop_topic: source.pop.map(|_| source.topic.to_string()) };
-        (retries.count() > 0).then_some(Unread { source, master, retries, is_used: committed.is_some() })
+        let retries = topic.unread(queue, stored, committed)?;
+        Some(Unread { source, master, retries, is_used: committed.is_some() })
     }
 
     /// Moves the messages that were `seen` a while ago, if that is up to this consumer.
@@ -210,25 +211,33 @@ impl Watch<'_> {
         // Brokers do not list POP consumers beside members, so only the offset shows that one is running.
         let unread = self.unread_in_queue(seen.source, seen.retries.queue.clone(), seen.master.clone()).await;
         let Some(unread) = unread.filter(|it| it.retries.offsets.start == seen.retries.offsets.start) else {
-            return Verdict::Left;
+            return if matches!(self.own, OwnRetries::None) { Verdict::Left } else { Verdict::Contested };
         };
-        let is_shared = match self.check_owner(&unread).await {
-            Ok(is_shared) => is_shared,
-            Err(verdict) => return verdict,
+        let Unread { source, master, retries, is_used } = &unread;
+        let owner = match source.retries.owner(self.offsets(&retries.queue, master), *is_used).await {
+            Ok(owner @ (Owner::Group | Owner::SharedWithMembers)) => owner,
+            Ok(Owner::Other) => return Verdict::Left,
+            Ok(Owner::Unknown) => {
+                return Verdict::Stranded("the group has never read this retry topic".into());
+            }
+            Ok(Owner::SharedWithPop(other)) => {
+                return Verdict::Stranded(format!("the POP group {other} uses the same retry topic"));
+            }
+            Err(error) => return Verdict::Delayed(error.to_string()),
         };
         if let Err(verdict) = self.check_turn(&unread).await {
             return verdict;
         }
-        let Unread { source, master, retries, .. } = &unread;
         // POP would pass over a retry that its filter rejects, and one of another topic would be out of reach
         // of the members that it may be waiting for.
         let (subscriptions, namespace) = (&client.registration.subscriptions, client.routes.namespace());
         let is_received = |retry: &ReceivedMessage| {
-            source.pop.is_some()
+            retries.pop_topic.is_some()
                 || subscriptions.pops(&self.store.group, retry.topic(), retry.tag(), namespace)
         };
-        let recovery = Recovery { group: &self.group, retries, is_shared, is_received: &is_received };
-        match self.admin().recover_queue(recovery, master).await {
+        let from = self.queue(&source.retries, &retries.queue, master);
+        let recovery = Recovery { from, retries, owner, is_received: &is_received };
+        match recovery.run().await {
             Ok(Recovered::All) => {
                 tracing::info!(
                     group = %self.store.group, queue = %retries.queue, offsets = ?retries.offsets,
@@ -242,38 +251,6 @@ impl Watch<'_> {
                 Excerpt::name(&topic)
             )),
             Err(error) => Verdict::Stranded(error.to_string()),
-        }
-    }
-
-    /// Checks that the queue has retries of this group, and that they can be told from those of other groups.
-    /// Returns whether the members of another group use it too.
-    ///
-    /// `%RETRY%a_b_c` serves the POP group `a` on `b_c`, the POP group `a_b` on `c`, and the members of
-    /// `a_b_c`.
-    async fn check_owner(&self, unread: &Unread<'_>) -> Result<bool, Verdict> {
-        if unread.source.pop != Some(RetryFlag::RetryV1) {
-            return Ok(false);
-        }
-        let name = unread.source.name.trim_start_matches(RETRY_PREFIX);
-        let at = self.offsets(&unread.retries.queue, &unread.master);
-        let mut groups = Vec::from_iter(name.match_indices('_').map(|(end, _)| &name[..end]));
-        groups.retain(|group| !group.is_empty() && *group != self.group);
-        let mut users = Vec::new();
-        for group in groups.into_iter().chain(iter::once(name)) {
-            match at.committed(group, Uncommitted::NotFound).await {
-                Ok(Some(_)) => users.push(group),
-                // An account rarely may ask about other groups.
-                Ok(None) | Err(OperationError::Answer { code: code::NO_PERMISSION, .. }) => {}
-                Err(error) => return Err(Verdict::Delayed(error.to_string())),
-            }
-        }
-        match (unread.is_used, users.first()) {
-            (false, Some(_)) => Err(Verdict::Left),
-            (false, None) => Err(Verdict::Stranded("the group has never read this retry topic".into())),
-            (true, Some(other)) if *other != name => {
-                Err(Verdict::Stranded(format!("the POP group {other} uses the same retry topic")))
-            }
-            (true, members) => Ok(members.is_some()),
         }
     }
 
@@ -292,13 +269,13 @@ impl Watch<'_> {
         let mut brokers =
             Vec::from_iter(client.routes.brokers(&unread.source.topic).into_iter().map(|it| it.peer));
         brokers.retain(|peer| *peer != unread.master);
-        let request = ConsumerGroup { group: self.group.as_str().into() };
+        let request = ConsumerGroup { group: unread.source.retries.group.as_str().into() };
         for broker in iter::once(&unread.master).chain(&brokers) {
             let ids =
                 operation::call(&client.transport, broker, &request, Bytes::new(), optional_call()).await;
             let ids = ids.map_err(|error| Verdict::Delayed(error.to_string()))?;
             if ids.iter().any(|other| takes_a_share(other) != takes_a_share(id)) {
-                return Err(Verdict::Left);
+                return Err(Verdict::Contested);
             }
             if ids.iter().any(|other| other == id) {
                 // The members of other clients move nothing.
@@ -314,8 +291,13 @@ impl Watch<'_> {
         QueueOffsets::of(&client.transport, &client.log, master, queue, queue.topic(), optional_call())
     }
 
-    fn admin(&self) -> Admin {
-        Admin::new(Arc::clone(&self.store.client)).timeout(MOVE_TIMEOUT)
+    fn queue<'q>(
+        &'q self,
+        topic: &'q RetryTopic<'q>,
+        queue: &'q MessageQueue,
+        master: &'q Peer,
+    ) -> RetryQueue<'q> {
+        RetryQueue { client: &self.store.client, topic, queue, master, timeout: MOVE_TIMEOUT }
     }
 }
 
@@ -324,8 +306,8 @@ impl Watch<'_> {
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(30 * 60);
-/// From this pause on, an obstacle that should have been temporary gets a warning.
-const OVERDUE_PAUSE: Duration = Duration::from_secs(10 * 60);
+/// After this time, an obstacle that should have been temporary gets a warning.
+const OVERDUE: Duration = Duration::from_secs(10 * 60);
 /// How long the group's offset must stay before unread messages until they count as stranded.
 const STANDSTILL: Duration = Duration::from_secs(10);
 /// The time limit for the move of each message.

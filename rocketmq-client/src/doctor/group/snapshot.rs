@@ -18,6 +18,7 @@ use crate::{
         AdminError, GroupAtBroker, GroupDescription, GroupQueue, MemberDescription, MemberReport,
         StrandedRetries,
     },
+    cli_bridge::protocol::CONSUME_MSG_TIMEOUT,
     doctor::{check::listed, probe::DoctorOptions},
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
@@ -25,7 +26,7 @@ use crate::{
         load::{Bottleneck, ConsumerLoad},
         remedy::BLOCKING_MESSAGE,
     },
-    protocol::{code, heartbeat::filter_meaning},
+    protocol::heartbeat::filter_meaning,
 };
 
 /// What seems wrong at one moment, with the text of each case.
@@ -266,7 +267,7 @@ fn is_silent(member: &MemberDescription) -> bool {
     let Err(AdminError::Broker(failure)) = &member.report else { return false };
     match failure.error() {
         OperationError::Transport(error) => matches!(error.kind(), TransportErrorKind::DeadlineExpired),
-        error => matches!(error, OperationError::Answer { code: code::CONSUME_MSG_TIMEOUT, .. }),
+        error => matches!(error, OperationError::Answer { code: CONSUME_MSG_TIMEOUT, .. }),
     }
 }
 

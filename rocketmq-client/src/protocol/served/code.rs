@@ -9,6 +9,8 @@ pub(crate) use crate::protocol::code::*;
 pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 /// Returns the time at which the first message of a queue was stored.
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);
+/// Returns the connections of a producer group.
+pub(crate) const GET_PRODUCER_CONNECTION_LIST: Code = Code(204);
 /// The same as `PULL_MESSAGE`, sent by Java's newer pull consumers.
 pub(crate) const LITE_PULL_MESSAGE: Code = Code(361);
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rocketmq_client::{
     Client, MessageQueue, TopicMessageType,
-    cli_bridge::{MemberKind, copies::retry_topics, fill_all},
+    cli_bridge::{MemberKind, fill_all, retries},
 };
 use rocketmq_transport::Excerpt;
 use tokio::time::timeout;
@@ -33,7 +33,7 @@ pub(super) async fn needs_pop(
 /// Whether the group uses POP, or the topic needs it. The error says why no mode is safe by default.
 async fn group_pops(client: &Client, args: &ConsumeArgs, members: &Members) -> Result<bool, &'static str> {
     let group = &*args.group;
-    let [retry_topic, ..] = retry_topics(client, group, &args.topics[0]);
+    let retry_topic = retries::members_topic(client, group);
     let (running, retry_offsets, has_pop_retries, has_priorities) = tokio::join!(
         members.get(client, args),
         // Only group consumers commit offsets in this topic. The offsets remain after the consumers stop, and
@@ -65,21 +65,9 @@ async fn has_priorities(client: &Client, topic: &str) -> bool {
     brokers.into_iter().flat_map(|it| it.result).any(|it| it.message_type == Some(TopicMessageType::Priority))
 }
 
-/// Whether the group has a POP retry topic. A broker creates it only when the first retry is due.
+/// Whether the group has a POP retry topic.
 pub(super) async fn has_pop_retry_topic(client: &Client, args: &ConsumeArgs) -> bool {
-    let [_, first, second] = retry_topics(client, &args.group, &args.topics[0]);
-    let exists = |topic| is_retry_topic_of(client, &args.group, topic);
-    let (has_first, has_second) = tokio::join!(exists(&first), exists(&second));
-    has_first || has_second
-}
-
-/// Whether POP's retry `topic` exists for `group`. `%RETRY%billing_orders` may instead belong to a group
-/// `billing_orders`.
-async fn is_retry_topic_of(client: &Client, group: &str, topic: &str) -> bool {
-    let namesake = topic.trim_start_matches("%RETRY%");
-    client.admin().timeout(TIMEOUT).route(topic).await.is_ok()
-        && (!committed(client, group, topic).await.is_empty()
-            || committed(client, namesake, topic).await.is_empty())
+    retries::has_pop_topic(client, &args.group, &args.topics[0], TIMEOUT).await
 }
 
 async fn note_used_topics(client: &Client, args: &ConsumeArgs) {

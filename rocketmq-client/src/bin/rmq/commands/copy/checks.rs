@@ -3,10 +3,10 @@
 use std::{error::Error, fmt::Display, time::Duration};
 
 use rocketmq_client::{
-    Admin, AdminError, Client, GroupQueue, MessageQueue, Offsets, TopicBroker,
+    Admin, AdminError, Client, MessageQueue, Offsets, TopicBroker,
     cli_bridge::{
-        copies::{is_group, qualified, retry_topics},
-        other_member,
+        copies::{is_group, qualified},
+        other_member, retries,
     },
 };
 use rocketmq_transport::Excerpt;
@@ -122,37 +122,16 @@ async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker
 /// Fails if `group` has retries that it has not consumed. Its offsets in the topic have passed those
 /// messages, so they were not copied.
 pub(super) async fn no_retries_wait(from: &Topic<'_>, group: &str) -> Result<(), CommandError> {
-    let copied = qualified(from.client, from.name);
-    for topic in retry_topics(from.client, group, from.name).iter().filter(|topic| **topic != copied) {
-        let name = Excerpt::name(topic);
-        let count = count_waiting(from, group, topic).await.map_err(|error| {
-            CommandError::failed(format_args!("the group's retries in {name} cannot be counted: {error}"))
-        })?;
-        if count > 0 {
-            return Err(CommandError::failed(format_args!(
-                "{count} retries of the group still wait in {name}, and were not copied; let the group's \
-                 service handle them, or copy that topic too"
-            )));
-        }
-    }
-    Ok(())
-}
-
-async fn count_waiting(from: &Topic<'_>, group: &str, topic: &str) -> Result<i64, Box<dyn Error>> {
-    let route = match from.admin.route(topic).await {
-        Err(AdminError::TopicNotFound(_)) => return Ok(0),
-        // With `enableRetryTopicV2`, the name has a `+`, which only brokers may use.
-        Err(AdminError::InvalidTopic(_)) => {
-            let Ok(found) = from.admin.describe_group(group).await else { return Ok(0) };
-            let queues = found.queues().filter(|it| qualified(from.client, it.queue.topic()) == topic);
-            return Ok(queues.filter_map(GroupQueue::lag).sum());
-        }
-        route => route?,
-    };
-    let of_broker =
-        |it: TopicBroker| (0..it.read_queues).map(move |id| MessageQueue::new(topic, &*it.name, id));
-    let queues = Vec::from_iter(route.into_iter().flat_map(of_broker));
-    unread(&from.offsets, group, &from.offsets.latest(queues).await.into_complete()?).await
+    let waiting = retries::waiting(from.client, group, from.name, from.timeout).await;
+    let waiting = waiting.map_err(|error| {
+        CommandError::failed(format_args!("the group's retries cannot be counted: {error}"))
+    })?;
+    let Some((topic, count)) = waiting.first() else { return Ok(()) };
+    Err(CommandError::failed(format_args!(
+        "{count} retries of the group still wait in {}, and were not copied; let the group's service handle \
+         them, or copy that topic too",
+        Excerpt::name(topic)
+    )))
 }
 
 /// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and

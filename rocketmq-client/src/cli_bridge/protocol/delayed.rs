@@ -6,7 +6,6 @@ use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::{
-    code,
     json::{JsonBody, Parsed},
     operation::Operation,
 };
@@ -23,7 +22,7 @@ impl Header for GetDelayOffsets {
 }
 
 impl Operation for GetDelayOffsets {
-    const CODE: Code = code::GET_ALL_DELAY_OFFSET;
+    const CODE: Code = GET_ALL_DELAY_OFFSET;
     type Response = Parsed<DelayOffsets>;
 
     fn decode_response(response: &Command) -> Option<Self::Response> {
@@ -50,7 +49,7 @@ impl Header for GetTimerCounts {
 }
 
 impl Operation for GetTimerCounts {
-    const CODE: Code = code::GET_TIMER_METRICS;
+    const CODE: Code = GET_TIMER_METRICS;
     /// Empty if the broker has no timer.
     type Response = Parsed<TimerCounts>;
 
@@ -81,3 +80,5 @@ pub(crate) struct TimerCount {
 
 /// Part of the remark from a broker with `timerWheelEnable=false`.
 const NO_TIMER: &str = "timer message store is null";
+const GET_ALL_DELAY_OFFSET: Code = Code(45);
+const GET_TIMER_METRICS: Code = Code(61);

@@ -2,8 +2,11 @@
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 
-use super::consumer_connections::{ConsumerConnections, MemberConnection};
-use crate::protocol::{code, json::JsonBody, operation::Operation};
+use crate::protocol::{
+    admin::consumer_connections::{ConsumerConnections, MemberConnection},
+    json::JsonBody,
+    operation::Operation,
+};
 
 /// The header of the request (`GetProducerConnectionListRequestHeader`).
 #[derive(Debug)]
@@ -18,7 +21,7 @@ impl Header for GetProducerConnections<'_> {
 }
 
 impl Operation for GetProducerConnections<'_> {
-    const CODE: Code = code::GET_PRODUCER_CONNECTION_LIST;
+    const CODE: Code = GET_PRODUCER_CONNECTION_LIST;
     /// Empty if the group is not registered.
     type Response = Vec<MemberConnection>;
 
@@ -33,3 +36,5 @@ impl Operation for GetProducerConnections<'_> {
         }
     }
 }
+
+const GET_PRODUCER_CONNECTION_LIST: Code = Code(204);

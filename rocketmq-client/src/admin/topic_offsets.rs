@@ -1,0 +1,80 @@
+//! Reading the offsets of many queues at one broker: from its lists where they suffice, and otherwise one by
+//! one.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use super::{delete_topic::QueueRange, error::AdminError, outcome::BrokerCaller};
+use crate::{
+    cluster::requests::topic_offsets::MAX_SINGLE_READS,
+    message::queue::MessageQueue,
+    protocol::{admin::topic_stats::GetTopicStats, offsets::committed_offset::Uncommitted},
+};
+
+/// All names include the namespace.
+impl BrokerCaller {
+    /// The value for each of `keys`, in their order. `read` is called for those that are not `listed`.
+    pub(super) async fn listed_or_read<K: Ord, T: Clone, F: Future<Output = Result<T, AdminError>>>(
+        &self,
+        keys: Vec<K>,
+        listed: &BTreeMap<K, T>,
+        read: impl Fn(K) -> F,
+    ) -> Result<Vec<T>, AdminError> {
+        let mut values = Vec::from_iter(keys.iter().map(|key| listed.get(key).cloned()));
+        let reads = Vec::from_iter(keys.into_iter().filter(|key| !listed.contains_key(key)).map(read));
+        let read = self.try_all(reads).await?;
+        values.iter_mut().filter(|it| it.is_none()).zip(read).for_each(|(slot, value)| *slot = Some(value));
+        Ok(values.into_iter().flatten().collect())
+    }
+
+    /// What `group` has committed in each of `queues`, which are topics and queue ids. Unless the call is
+    /// about a static topic, none of them may be static.
+    pub(crate) async fn commits(
+        &self,
+        group: &str,
+        queues: Vec<(&str, i32)>,
+    ) -> Result<Vec<Option<i64>>, AdminError> {
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for (topic, _) in &queues {
+            *counts.entry(*topic).or_default() += 1;
+        }
+        counts.retain(|_, count| *count > MAX_SINGLE_READS && !self.is_static);
+        let mut lists = Vec::new();
+        for topic in counts.into_keys() {
+            lists.push(async move {
+                let listed = self.queue(topic, 0).optional().listed_commits(group).await.unwrap_or_default();
+                Ok(Vec::from_iter(listed.into_iter().map(|(id, offset)| ((topic, id), offset))))
+            });
+        }
+        let listed = BTreeMap::from_iter(self.try_all(lists).await?.concat());
+        self.listed_or_read(queues, &listed, |(topic, id)| self.committed(group, topic, id)).await
+    }
+
+    pub(crate) async fn committed(
+        &self,
+        group: &str,
+        topic: &str,
+        queue_id: i32,
+    ) -> Result<Option<i64>, AdminError> {
+        let committed = self.queue(topic, queue_id).committed(group, Uncommitted::NotFound).await;
+        committed.map_err(|error| self.failure(error))
+    }
+
+    /// The offset ranges of `topic`, for the queues that the broker lists and at least the first `queues`.
+    /// Brokers before 5.3 only list write queues.
+    pub(crate) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
+        let listed = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
+        let listed: BTreeMap<i32, Range<i64>> =
+            listed.iter().map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset)).collect();
+        let mut ids = Vec::from_iter((0..queues.cast_signed()).chain(listed.keys().copied()));
+        ids.sort_unstable();
+        ids.dedup();
+        let ranges = self.listed_or_read(ids.clone(), &listed, |id| self.range(topic, id)).await?;
+        let queue =
+            |id: i32| MessageQueue::new(self.admin.strip(topic), Arc::clone(&self.name), id.cast_unsigned());
+        Ok(ids
+            .into_iter()
+            .zip(ranges)
+            .map(|(id, offsets)| QueueRange { queue: queue(id), offsets })
+            .collect())
+    }
+}
