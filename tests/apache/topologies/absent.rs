@@ -1,14 +1,17 @@
 //! Sharding keys while one of two brokers is absent from the route.
 
+#[cfg(feature = "slow")]
+mod replica;
+
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rocketmq_client::{Message, Producer, SendError, SendOptions};
-use rocketmq_tests::apache::Member;
+use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions};
+use rocketmq_tests::apache::{Cluster, Member};
 use rocketmq_transport::{Certainty, RequestDeadline};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::support::setup::{BUDGET, RESTART, pair, producer, started};
+use crate::support::setup::{BUDGET, RESTART, UPDATE_BROKER_CONFIG, pair, producer, started};
 
 /// The broker and the id of the queue that has stored a message of each of 16 keys.
 async fn queues(
@@ -26,6 +29,59 @@ async fn queues(
     join_all((0..16).map(send)).await
 }
 
+fn stored(sends: Vec<Result<(String, u32), SendError>>) -> Vec<(String, u32)> {
+    sends.into_iter().map(|sent| sent.unwrap_or_else(|error| panic!("{error}"))).collect()
+}
+
+/// Asserts that each key is in the same queue as `before`, or waits for broker-b.
+fn assert_held(sends: Vec<Result<(String, u32), SendError>>, before: &[(String, u32)]) {
+    for (sent, queue) in sends.into_iter().zip(before) {
+        match sent {
+            Ok(used) => assert_eq!(&used, queue),
+            Err(error) => {
+                assert_eq!((&*queue.0, error.certainty()), ("broker-b", Certainty::NotSent));
+                assert!(error.to_string().contains("broker broker-b is absent"), "{error}");
+            }
+        }
+    }
+}
+
+/// Sends the 16 keys while the name servers do not list the running master of broker-b, whose index is 1.
+async fn queues_while_unlisted(
+    cluster: &Cluster,
+    producer: &Producer,
+    topic: &str,
+) -> Vec<Result<(String, u32), SendError>> {
+    let send_to = async |broker, id| {
+        let options = SendOptions::default().with_queue(MessageQueue::new(topic, broker, id));
+        producer.send_with(Message::new(topic, "body"), options).await
+    };
+    let began = Instant::now();
+    // The broker registers again every 30 s.
+    while send_to("broker-b", 0).await.is_ok() {
+        assert!(began.elapsed() < RESTART, "the broker is still in the route");
+        cluster.unregister(1, "broker-b").expect("running name servers");
+        sleep(Duration::from_millis(200)).await;
+        // A queue that the route lacks makes the client look the route up.
+        drop(send_to("broker-a", 99).await);
+    }
+    let sends = queues(producer, topic, Duration::from_secs(10)).await;
+    // A change of its permission makes the broker register all topics.
+    cluster.request(1, UPDATE_BROKER_CONFIG, &[], "brokerPermission=6").expect("a running broker");
+    cluster.wait_for_route(topic, |_| true).expect("running brokers");
+    sends
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_continue_at_a_running_broker_that_the_name_servers_do_not_list() {
+    let cluster = pair().lock().await;
+    let topic = "unlisted-keys";
+    cluster.create_topic(topic, 4).expect("running brokers");
+    let producer = started(producer(cluster.namesrv())).await;
+    let before = stored(queues(&producer, topic, BUDGET).await);
+    assert_eq!(stored(queues_while_unlisted(&cluster, &producer, topic).await), before);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_keep_their_queues_across_a_restart_and_an_order_configuration_covers_new_producers() {
     let mut cluster = pair().lock().await;
@@ -35,7 +91,6 @@ async fn keys_keep_their_queues_across_a_restart_and_an_order_configuration_cove
     }
     cluster.configure_order(configured, "broker-a:4;broker-b:4").expect("running name servers");
     let old = started(producer(cluster.namesrv())).await;
-    let stored = |sends: Vec<Result<_, SendError>>| Vec::from_iter(sends.into_iter().map(Result::unwrap));
     let before = stored(queues(&old, plain, BUDGET).await);
     assert_eq!(stored(queues(&old, configured, BUDGET).await), before);
 
@@ -58,16 +113,7 @@ async fn keys_keep_their_queues_across_a_restart_and_an_order_configuration_cove
     cluster.restart(Member::Broker(1)).expect("the broker starts");
     let after = tokio::join!(queues(&old, plain, RESTART), queues(&new, configured, RESTART));
     cluster.wait_for_index().expect("running brokers");
-    for sends in <[_; 2]>::from(during) {
-        for (sent, queue) in sends.into_iter().zip(&before) {
-            match sent {
-                Ok(used) => assert_eq!(&used, queue),
-                Err(error) => {
-                    assert_eq!((&*queue.0, error.certainty()), ("broker-b", Certainty::NotSent));
-                    assert!(error.to_string().contains("broker broker-b is absent"), "{error}");
-                }
-            }
-        }
-    }
+    assert_held(during.0, &before);
+    assert_held(during.1, &before);
     assert_eq!([stored(after.0), stored(after.1)], [before.clone(), before]);
 }
