@@ -85,9 +85,14 @@ pub async fn running_members(client: &Client, group: &str, topics: &[String]) ->
     RunningMembers::ask(&client.0, group, topics).await
 }
 
-/// The id of another member of `group`, if a broker of `topic` lists one in time.
-pub async fn other_member(client: &Client, group: &str, topic: &str, timeout: Duration) -> Option<String> {
-    visit::list(&client.0, group, &[topic.to_owned()], timeout).await.into_keys().next()
+/// The ids of the other members of `group` that the brokers of `topics` list in time.
+pub async fn other_members(
+    client: &Client,
+    group: &str,
+    topics: &[String],
+    timeout: Duration,
+) -> Vec<String> {
+    visit::list(&client.0, group, topics, timeout).await.into_keys().collect()
 }
 
 /// The version-dependent broker features that `rmq doctor` reports, each with the release that introduced it.

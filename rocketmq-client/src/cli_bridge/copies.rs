@@ -12,6 +12,8 @@ use crate::{
 
 /// The property in which a copy records the id of its original. A copy of a copy keeps it.
 pub const ORIGINAL_ID: &str = "ORIGINAL_MSG_ID";
+/// The property in which a copy records where its original is stored. A copy of a copy replaces it.
+pub const ORIGIN: &str = "ORIGINAL_POSITION";
 
 /// Completes a `copy` that was made with [`Message::with_stored_properties`], from the `id` and the `stored`
 /// properties of its original.
@@ -27,6 +29,26 @@ pub fn complete<'p>(copy: &mut Message, id: &str, stored: impl IntoIterator<Item
         // An id that brokers cannot store is no reason to lose the message.
         drop(copy.set_property(ORIGINAL_ID, id));
     }
+    if copy.properties_bound() <= MAX_WITH_ID {
+        copy.put_property(TRANSFER_FLAG.into(), "true".into());
+    }
+}
+
+/// Sets the property [`ORIGIN`] of a `copy`. If there is no room, it only voids the value that the copy has
+/// inherited.
+pub fn set_origin(copy: &mut Message, origin: String) {
+    if copy.properties_bound() + origin.len() <= MAX_WITH_ID
+        && validate::property_text(ORIGIN, &origin).is_ok()
+    {
+        copy.put_property(ORIGIN.into(), origin);
+    } else if copy.property(ORIGIN).is_some() {
+        copy.put_property(ORIGIN.into(), "-".into());
+    }
+}
+
+/// Makes `client` look up its route of `topic` again, in the background.
+pub fn refresh_route(client: &Client, topic: &str) {
+    client.0.routes.request_refresh(&topic.into());
 }
 
 /// The name of a topic or a group as the brokers of `client` know it.
@@ -46,5 +68,8 @@ const OF_THE_SENDER: [&str; 2] = ["BUYER_ID", "TRACE_CONTEXT"];
 /// Reserved properties that say where a retry or a dead letter is from. In an ordinary topic they would
 /// misdirect the copy's own retries, since brokers do not replace them.
 const OF_A_FAILURE: [&str; 4] = [RETRY_TOPIC, ORIGIN_MESSAGE_ID, "DLQ_ORIGIN_MESSAGE_ID", "DLQ_ORIGIN_TOPIC"];
-/// With longer properties, the id could take a copy beyond the 32 KiB that brokers allow.
+/// Exempts a message from the proxy's check of the topic's type, since 5.3.2. A copy has neither the delay nor
+/// the transaction of its original.
+const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
+/// With longer properties, an addition could take a copy beyond the 32 KiB that brokers allow.
 const MAX_WITH_ID: usize = 32_200;

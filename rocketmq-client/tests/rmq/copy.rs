@@ -1,6 +1,6 @@
 //! `rmq copy`.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use rocketmq_client::{
     CompressionFormat, EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition, SendOptions,
@@ -25,6 +25,9 @@ async fn clusters(events: usize) -> (EmbeddedBroker, EmbeddedBroker, String) {
     let line = copy_line(&source, &target);
     (source, target, line)
 }
+
+/// The options that name the brokers of [`clusters`].
+const BROKERS: &str = "--brokers broker-0,broker-1 --to-brokers broker-0,broker-1,broker-2";
 
 fn copy_line(source: &EmbeddedBroker, target: &EmbeddedBroker) -> String {
     format!("copy -n {} -t t -g mover --to-namesrv {}", source.namesrv(), target.namesrv())
@@ -51,7 +54,7 @@ async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     // The source's other requests, such as commits, depend on the time and not on the number of messages.
     set_fault(&source, "code=11,delay=1");
     count_requests(&target);
-    let ended = rmq(&line).await;
+    let ended = rmq(&format!("{line} {BROKERS}")).await;
     assert_eq!((ended.code, &*ended.err), (Some(0), ""));
     assert!(
         ended.out.starts_with("read 20000 messages: 10400 from broker-0, 9600 from broker-1\n"),
@@ -324,6 +327,7 @@ async fn a_topic_is_not_copied_onto_itself_or_to_a_missing_one() {
         ("--to-topic t", 2, "the same topic"),
         (&format!("--to-namesrv {by_name}"), 2, "the same topic"),
         ("--to-topic missing", 1, "the target: "),
+        ("-t other --to-topic missing", 2, "a single --topic"),
         ("--to-topic other", 0, ""),
     ] {
         let ended = rmq(&format!("{line} {target}")).await;
@@ -359,4 +363,151 @@ async fn the_target_has_its_own_credentials_and_never_gets_those_of_the_source()
         assert!(ended.code == Some(code) && ended.err.contains(text), "{settings}: {ended:?}");
     }
     assert_eq!(target.stored_count("t"), 1);
+}
+
+#[tokio::test]
+async fn a_run_waits_for_a_named_broker_that_is_down_at_its_start() {
+    let (source, target, line) = clusters(1).await;
+    for (cluster, side) in [(&source, "source"), (&target, "target")] {
+        cluster.stop(FaultSite::Broker(1)).await.unwrap();
+        let ended = rmq(&format!("{line} {BROKERS} --max-outage 1ms")).await;
+        let text =
+            format!("the {side} has failed for longer than --max-outage: no name server lists the broker");
+        assert!(ended.code == Some(1) && ended.err.contains(&text), "{ended:?}");
+        assert_eq!(target.stored_count("t"), 0);
+        cluster.restart(FaultSite::Broker(1)).await.unwrap();
+    }
+    source.stop(FaultSite::Broker(1)).await.unwrap();
+    let mut running = RunningProcess::start(&format!("{line} {BROKERS}"));
+    running.wait_for_stderr("waiting for the source").await;
+    source.restart(FaultSite::Broker(1)).await.unwrap();
+    assert_eq!((running.end().await.0, count_in_order(&target, "t")), (Some(0), ORDERS));
+}
+
+#[tokio::test]
+async fn a_run_without_all_names_prints_the_options_and_a_named_broker_need_not_have_the_topic() {
+    let (source, _target, line) = clusters(1).await;
+    for options in ["", "--brokers broker-0 --to-brokers broker-0,broker-1,broker-2"] {
+        let ended = rmq(&format!("{line} {options}")).await;
+        assert!(ended.code == Some(0) && ended.err.trim_end().ends_with(BROKERS), "{ended:?}");
+    }
+    assert_eq!(
+        rmq(&format!("topic create -n {} -t one --broker broker-1", source.namesrv())).await.code,
+        Some(0)
+    );
+    let ended = rmq(&format!("{} --to-topic t {BROKERS}", line.replace("-t t", "-t one"))).await;
+    assert_eq!((ended.code, &*ended.err), (Some(0), ""));
+}
+
+#[tokio::test]
+async fn with_equal_totals_each_queue_goes_to_the_one_at_its_position_also_after_the_source_is_closed() {
+    let source = EmbeddedBroker::builder().brokers(2).topic("t", 4).start().await.unwrap();
+    let target = EmbeddedBroker::builder().brokers(4).topic("t", 2).start().await.unwrap();
+    orders::store(&source, 0..1).await;
+    let close = format!("topic create -n {} -t t --update --permission read", source.namesrv());
+    assert_eq!(rmq(&close).await.code, Some(0));
+    assert_eq!(rmq(&copy_line(&source, &target)).await.code, Some(0));
+    let positions = async |cluster: &EmbeddedBroker| {
+        let queues = client(cluster).offsets().timeout(PATIENCE).queues("t").await.unwrap();
+        let keyless =
+            cluster.stored("t").into_iter().filter(|it| !it.properties.contains_key("__SHARDINGKEY"));
+        BTreeMap::from_iter(keyless.map(|it| (it.body, queues.binary_search(&it.queue).unwrap())))
+    };
+    assert_eq!(positions(&target).await, positions(&source).await);
+}
+
+#[tokio::test]
+async fn a_run_waits_until_the_brokers_have_dropped_an_earlier_copy() {
+    let (source, target, line) = clusters(1).await;
+    let mut earlier =
+        command(format!("{line} --follow --instance-name host-1").split_whitespace()).spawn().unwrap();
+    until(|| target.stored_count("t") == ORDERS).await;
+    until(|| source.clients().iter().any(|it| format!("{it:?}").contains("@host-1"))).await;
+    let mut next = RunningProcess::start(&line);
+    next.wait_for_stderr("waiting up to 150 s").await;
+    earlier.kill().await.unwrap();
+    let (code, err) = next.end().await;
+    assert_eq!((code, count_in_order(&target, "t")), (Some(0), ORDERS), "{err}");
+}
+
+#[tokio::test]
+async fn a_confirmed_commit_that_the_broker_does_not_have_is_repeated() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    orders::store(&source, 0..1).await;
+    set_fault(&source, "code=15,times=2,answer=0:overwritten");
+    let ended = timeout(PATIENCE, rmq(&copy_line(&source, &target))).await.expect("the copy ends");
+    assert_eq!((ended.code, target.stored_count("t")), (Some(0), ORDERS), "{ended:?}");
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn the_wait_for_an_end_that_never_comes_is_bounded() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    orders::store(&source, 0..1).await;
+    set_fault(&source, "code=15,answer=0:overwritten");
+    let line = format!("{} --max-outage 1ms --timeout 5s", copy_line(&source, &target));
+    let ended = timeout(PATIENCE, rmq(&line)).await.expect("the copy ends");
+    assert!(ended.code == Some(1) && ended.err.contains("longer than --max-outage"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_copy_of_a_copy_replaces_its_record_and_full_properties_leave_it_out() {
+    let clusters = [one_queue().await, one_queue().await, one_queue().await];
+    let producer = async |cluster| client(cluster).producer("shop").timeout(PATIENCE).build().unwrap();
+    let full =
+        Message::new("t", "full").with_property("ORIGINAL_POSITION", "t,0,0,0,127.0.0.1:1,,,a").unwrap();
+    let first = producer(&clusters[0]).await;
+    first.send(Message::new("t", "small")).await.unwrap();
+    first.send(full.with_property("filler", "x".repeat(32_140)).unwrap()).await.unwrap();
+    producer(&clusters[1]).await.send(Message::new("t", "earlier")).await.unwrap();
+    for pair in clusters.windows(2) {
+        assert_eq!(rmq(&copy_line(&pair[0], &pair[1])).await.code, Some(0));
+    }
+    let [_, small, full] = &clusters[2].stored("t")[..] else { panic!("three copies") };
+    let record = &small.properties["ORIGINAL_POSITION"];
+    assert!(record.starts_with("t,0,1,") && record.ends_with(",broker-0"), "{record}");
+    assert_eq!(full.properties["ORIGINAL_POSITION"], "-");
+}
+
+#[tokio::test]
+async fn a_copy_is_exempt_from_a_proxys_check_of_types_and_an_older_proxy_gets_a_remedy() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    orders::store(&source, 0..1).await;
+    set_fault(&target, "code=310,answer=13:TopicMessageType validate failed");
+    let ended = rmq(&copy_line(&source, &target)).await;
+    assert!(ended.code == Some(1) && ended.err.contains("copy directly to the brokers"), "{ended:?}");
+    clear_faults(&target);
+    assert_eq!(rmq(&copy_line(&source, &target)).await.code, Some(0));
+    assert!(target.stored("t").iter().all(|it| it.properties.contains_key("TRANSFER_FLAG")));
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn several_topics_share_a_process_and_need_few_round_trips() {
+    let topics = ["a", "b", "c", "d"];
+    let start = || topics.iter().fold(EmbeddedBroker::builder(), |it, topic| it.topic(*topic, 4)).start();
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    let producer = client(&source).producer("shop").timeout(PATIENCE).build().unwrap();
+    for topic in topics.iter().cycle().take(4 * 20) {
+        producer.send_batch(&vec![Message::new(*topic, "x"); 250], SendOptions::default()).await.unwrap();
+    }
+    set_fault(&source, "code=11,delay=1");
+    count_requests(&target);
+    let ended = rmq(&copy_line(&source, &target).replace("-t t", "-t a -t b -t c -t d -t a")).await;
+    assert!(ended.code == Some(0) && ended.out.starts_with("read 20000 messages"), "{ended:?}");
+    assert_eq!(topics.map(|topic| target.stored_count(topic)), [5_000; 4]);
+    let requests = [struck(&source), requests(&target)];
+    println!("{requests:?} requests for 20,000 messages");
+    assert!(requests[0] + requests[1] <= 20_000 / 20, "{requests:?}");
+}
+
+#[tokio::test]
+async fn a_refusal_in_one_topic_ends_a_copy_that_follows_several() {
+    let start = || EmbeddedBroker::builder().topic("t", 1).topic("idle", 1).start();
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    orders::store(&source, 0..1).await;
+    set_fault(&target, "code=310,answer=16:no permission");
+    let line = format!("{} -t idle --follow", copy_line(&source, &target));
+    let ended = timeout(PATIENCE, rmq(&line)).await.expect("the copy ends");
+    assert!(ended.code == Some(1) && ended.err.contains("cannot be copied"), "{ended:?}");
 }

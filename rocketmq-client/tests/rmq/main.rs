@@ -6,6 +6,7 @@ mod consume;
 mod consume_group;
 mod consume_limits;
 mod copy;
+mod copy_groups;
 mod doctor;
 mod doctor_proxy;
 mod explain;

@@ -128,19 +128,19 @@ pub(crate) enum Subcommand {
     /// Exit code: 0 success; 1 fewer messages than --count, a failed ack, a broker or route that was
     /// unavailable at the idle timeout or Ctrl-C, or another error; 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
-    /// Copies a topic to another cluster or topic, in order, and resumes where the last run ended
+    /// Copies topics to another cluster or topic, in order, and moves their consumer groups
     ///
     /// It reads as the consumer group, and commits a message only after the target has stored it. After a
     /// failure, Ctrl-C or a kill, run the same command again: it may repeat messages, but skips none. With
-    /// the group of a stopped service, it copies what that service has not consumed.
+    /// the group of a stopped service, it copies what that service has not consumed, and commits for it.
     ///
     /// Messages with the same sharding key keep their order, and so do a queue's messages without a key. A
     /// copy has a new id, and the original's in the property ORIGINAL_MSG_ID.
     ///
-    /// Start it while all brokers of both topics run, since a name server does not list a stopped broker.
+    /// Pass --brokers and --to-brokers, since a name server does not list a stopped broker.
     ///
-    /// Exit code: 0 all copied, or --follow ended by Ctrl-C; 1 not all copied, or the group has retries that
-    /// still wait; 2 invalid arguments.
+    /// Exit code: 0 all copied, or --follow ended by Ctrl-C; 1 not all copied, the group has retries that
+    /// still wait, or not all --groups were moved; 2 invalid arguments.
     Copy(Box<CopyArgs>),
     /// Lists and resends the dead letters of a consumer group
     #[command(subcommand)]

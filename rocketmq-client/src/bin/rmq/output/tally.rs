@@ -1,6 +1,6 @@
 //! Counts of messages by broker.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::Sum};
 
 use rocketmq_transport::Excerpt;
 use serde::Serialize;
@@ -34,5 +34,15 @@ impl Tally {
 impl<'a> FromIterator<&'a str> for Tally {
     fn from_iter<I: IntoIterator<Item = &'a str>>(brokers: I) -> Self {
         Self(brokers.into_iter().map(|broker| (broker.to_owned(), 0)).collect())
+    }
+}
+
+impl<'a> Sum<&'a Self> for Tally {
+    fn sum<I: Iterator<Item = &'a Self>>(tallies: I) -> Self {
+        let mut sum = Self::default();
+        for (broker, count) in tallies.flat_map(|tally| &tally.0) {
+            *sum.0.entry(broker.clone()).or_default() += count;
+        }
+        sum
     }
 }

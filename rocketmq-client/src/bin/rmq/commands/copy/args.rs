@@ -1,6 +1,6 @@
 //! The arguments of `rmq copy`.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::{ArgGroup, Args};
 use rocketmq_client::QueueSelector;
@@ -14,20 +14,52 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").multiple(true).required(true))]
 pub(crate) struct CopyArgs {
-    /// The topic to copy
-    #[arg(short, long, value_name = "NAME")]
-    pub(super) topic: String,
+    /// The topic to copy; may be repeated
+    #[arg(short, long, value_name = "NAME", required = true)]
+    topic: Vec<String>,
 
     /// The consumer group that records the progress at the source. It must have no running members
     #[arg(short, long, value_name = "NAME")]
     pub(super) group: String,
 
-    /// The topic to copy to, which must exist [default: the same name]
+    /// The topic to copy a single --topic to [default: the same name]
     #[arg(long, value_name = "NAME", group = "target")]
     pub(super) to_topic: Option<String>,
 
     #[command(flatten)]
     pub(super) target: TargetArgs,
+
+    /// The source's brokers, separated by commas. The run waits until all are up, for --max-outage. Without
+    /// this, it misses the messages of a broker that is down at its start
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(super) brokers: Vec<String>,
+
+    /// The target's brokers, as for --brokers. Without this, a broker that is down moves keys to other queues
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(super) to_brokers: Vec<String>,
+
+    /// Creates what is missing, and changes nothing that exists: the topics at --to-brokers [default: all]
+    /// with the source's total of queues, the --groups there with the source's settings, and --group at the
+    /// source
+    #[arg(long)]
+    pub(super) create: bool,
+
+    /// Lets these stopped consumer groups continue at the target where they stood, once the copy has reached
+    /// its end. Separated by commas
+    ///
+    /// In each queue of the topics that a group reads, its offset is set to the first message that is not
+    /// provably a copy of one that it has consumed. Its offsets at the source stay as they are. So does an
+    /// offset that the target already has; if that differs, the exit code is 1.
+    ///
+    /// No offset is set if a group has members at either side, has no offsets in the topics, or has retries
+    /// that wait. Both sides must let the group TOOLS_CONSUMER read the topics.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(requires_all = ["brokers", "to_brokers"], conflicts_with = "follow")]
+    pub(super) groups: Vec<String>,
+
+    /// Moves the --groups even if their retries still wait. Those messages stay behind at the source
+    #[arg(long, requires = "groups")]
+    pub(super) abandon_retries: bool,
 
     /// Where to start if the group has not consumed the topic before: `earliest`, `latest`, or a time such as
     /// -1h or 2026-05-01T12:00:00+08:00
@@ -53,4 +85,11 @@ pub(crate) struct CopyArgs {
 
     #[command(flatten)]
     pub(super) client: ClientArgs,
+}
+
+impl CopyArgs {
+    /// The topics to copy, each once. There is at least one.
+    pub(super) fn topics(&self) -> Vec<String> {
+        BTreeSet::from_iter(&self.topic).into_iter().cloned().collect()
+    }
 }

@@ -1,92 +1,52 @@
-//! What must hold before a copy starts, while it runs, and before it counts as complete.
+//! What must hold before a copy starts, and before it counts as complete.
 
-use std::{error::Error, fmt::Display, time::Duration};
+use std::error::Error;
 
 use rocketmq_client::{
-    Admin, AdminError, Client, MessageQueue, Offsets, TopicBroker,
+    AdminError, MessageQueue, Offsets, TopicBroker,
     cli_bridge::{
         copies::{is_group, qualified},
-        other_member, retries,
+        retries,
     },
 };
 use rocketmq_transport::Excerpt;
-use tokio::time::sleep;
 
-use crate::{error::CommandError, output::stderr};
+use super::{
+    args::CopyArgs,
+    cluster::{Cluster, Topic, TopicPair},
+};
+use crate::error::CommandError;
 
-/// The source or the target, with its route at the start.
-pub(super) struct Topic<'a> {
-    pub(super) client: &'a Client,
-    pub(super) name: &'a str,
-    pub(super) brokers: Vec<TopicBroker>,
-    pub(super) offsets: Offsets,
-    admin: Admin,
-    timeout: Duration,
-}
-
-impl<'a> Topic<'a> {
-    /// Looks up the route. Fails if a master is missing: the source would be incomplete, and the target would
-    /// get messages in other queues than in the last run.
-    pub(super) async fn find(
-        side: &str,
-        client: &'a Client,
-        name: &'a str,
-        timeout: Duration,
-    ) -> Result<Self, CommandError> {
-        let admin = client.admin().timeout(timeout);
-        let route = admin.route_listing(name).await.map_err(|error| match error {
-            AdminError::InvalidTopic(_) => CommandError::usage(format_args!("the {side}: {error}")),
-            _ => failed(side, error),
-        })?;
-        stderr::warn_if_partial(&route);
-        if let Some(broker) = route.entries.iter().find(|broker| broker.master.is_none()) {
-            return Err(failed(side, format_args!("broker {} has no master", Excerpt::name(&broker.name))));
-        }
-        let offsets = client.offsets().timeout(timeout);
-        Ok(Self { client, name, brokers: route.entries, offsets, admin, timeout })
-    }
-}
-
-/// The error for a failure at `side`.
-pub(super) fn failed(side: &str, error: impl Display) -> CommandError {
-    CommandError::failed(format_args!("the {side}: {error}"))
-}
-
-pub(super) async fn before_start(from: &Topic<'_>, to: &Topic<'_>, group: &str) -> Result<(), CommandError> {
-    if !is_group(from.client, group) {
+pub(super) fn arguments(from: &Cluster<'_>, args: &CopyArgs) -> Result<(), CommandError> {
+    if !args.groups.iter().chain([&args.group]).all(|group| is_group(from.client, group)) {
         return Err(AdminError::InvalidGroup.into());
     }
+    if args.groups.contains(&args.group) {
+        return Err(CommandError::usage(
+            "--group records the copy's progress, so it cannot be one of --groups",
+        ));
+    }
+    if args.to_topic.is_some() && from.topics.len() > 1 {
+        return Err(CommandError::usage("--to-topic needs a single --topic"));
+    }
+    Ok(())
+}
+
+pub(super) async fn before_start(TopicPair { from, to }: &TopicPair<'_>) -> Result<(), CommandError> {
     if is_same(from, to).await {
         return Err(CommandError::usage("the source and the target are the same topic"));
     }
     if let Some(broker) = from.brokers.iter().find(|it| !it.is_readable || it.read_queues < it.write_queues) {
-        let name = Excerpt::name(&broker.name);
-        return Err(failed("source", format_args!("broker {name} has queues that are closed for reading")));
+        let (name, topic) = (Excerpt::name(&broker.name), from.name);
+        return Err(from
+            .cluster
+            .failed(format_args!("broker {name} has queues of {topic} that are closed for reading")));
     }
-    is_alone(from, group).await
-}
-
-/// Returns once `group` has another member, such as a service that someone has started again.
-pub(super) async fn until_member_joins(from: &Topic<'_>, group: &str) -> CommandError {
-    loop {
-        sleep(MEMBERS_INTERVAL).await;
-        if let Err(error) = is_alone(from, group).await {
-            return error;
-        }
-    }
-}
-
-/// Fails if `group` has another member. It would miss what is copied, or wait for the copy.
-async fn is_alone(from: &Topic<'_>, group: &str) -> Result<(), CommandError> {
-    let Some(member) = other_member(from.client, group, from.name, from.timeout).await else { return Ok(()) };
-    Err(CommandError::failed(format_args!(
-        "the group has a running member, {}, which would miss what is copied; stop it, or choose another group",
-        Excerpt::name(&member)
-    )))
+    Ok(())
 }
 
 async fn is_same(from: &Topic<'_>, to: &Topic<'_>) -> bool {
-    if qualified(from.client, from.name) != qualified(to.client, to.name) {
+    if qualified(from.cluster.client, from.name) != qualified(to.cluster.client, to.name) {
         return false;
     }
     for broker in &from.brokers {
@@ -101,9 +61,8 @@ async fn is_same(from: &Topic<'_>, to: &Topic<'_>) -> bool {
 
 /// Whether both topics end a queue of `broker` with the same record. A copy has another offset id.
 async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker) -> bool {
-    let mut queues = from.offsets.queues(from.name).await.unwrap_or_default();
-    queues.retain(|queue| queue.broker() == broker.name);
-    let ends = from.offsets.latest(queues).await;
+    let queues = Vec::from_iter(from.queues.iter().filter(|queue| queue.broker() == broker.name).cloned());
+    let ends = from.cluster.offsets.latest(queues).await;
     let Some((queue, end)) =
         ends.iter().find_map(|(queue, end)| Some((queue, *end.ok().filter(|it| **it > 0)?)))
     else {
@@ -112,7 +71,7 @@ async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker
     let last = async |topic: &Topic<'_>| {
         let queue = MessageQueue::new(topic.name, queue.broker(), queue.id());
         let message =
-            topic.admin.read_queue(&queue, end - 1).await.ok()?.messages.into_iter().next()?.ok()?;
+            topic.cluster.admin.read_queue(&queue, end - 1).await.ok()?.messages.into_iter().next()?.ok()?;
         Some((message.offset_message_id(), message.stored_at()))
     };
     let (original, other) = tokio::join!(last(from), last(to));
@@ -121,17 +80,25 @@ async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker
 
 /// Fails if `group` has retries that it has not consumed. Its offsets in the topic have passed those
 /// messages, so they were not copied.
-pub(super) async fn no_retries_wait(from: &Topic<'_>, group: &str) -> Result<(), CommandError> {
-    let waiting = retries::waiting(from.client, group, from.name, from.timeout).await;
-    let waiting = waiting.map_err(|error| {
-        CommandError::failed(format_args!("the group's retries cannot be counted: {error}"))
-    })?;
-    let Some((topic, count)) = waiting.first() else { return Ok(()) };
-    Err(CommandError::failed(format_args!(
-        "{count} retries of the group still wait in {}, and were not copied; let the group's service handle \
-         them, or copy that topic too",
-        Excerpt::name(topic)
-    )))
+pub(super) async fn no_retries_wait(
+    from: &Cluster<'_>,
+    group: &str,
+    topics: &[String],
+) -> Result<(), CommandError> {
+    let is_copied = |retries: &str| from.topics.iter().any(|topic| qualified(from.client, topic) == retries);
+    for topic in topics {
+        let waiting = retries::waiting(from.client, group, topic, from.timeout).await.map_err(|error| {
+            CommandError::failed(format_args!("the group's retries cannot be counted: {error}"))
+        })?;
+        if let Some((retries, count)) = waiting.iter().find(|(retries, _)| !is_copied(retries)) {
+            return Err(CommandError::failed(format_args!(
+                "{count} retries of the group still wait in {}, and were not copied; let the group's service \
+                 handle them, or copy that topic too",
+                Excerpt::name(retries)
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and
@@ -156,5 +123,3 @@ pub(super) async fn unread(
     let starts = starts.map(|((_, first), (_, committed))| first.max(committed.unwrap_or(0)));
     Ok(starts.zip(ends).map(|(start, (_, end))| (end - start).max(0)).sum())
 }
-
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);

@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use indicatif::ProgressBar;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::{error::CommandError, output::stderr};
 
@@ -35,9 +35,18 @@ impl Outage {
         }
     }
 
+    /// Records a failure before the copy has started, and waits until the next attempt is due.
+    pub(super) async fn pause(&mut self, error: impl Display) -> Result<(), CommandError> {
+        self.fail(error, &ProgressBar::hidden())?;
+        sleep(RETRY_INTERVAL.min(self.limit)).await;
+        Ok(())
+    }
+
     pub(super) fn end(&mut self, bar: &ProgressBar) {
         if self.since.take().is_some() {
             bar.suspend(|| stderr::print(&format!("the {} works again", self.side)));
         }
     }
 }
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);

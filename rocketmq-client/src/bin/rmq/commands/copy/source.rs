@@ -10,15 +10,11 @@ use std::{
 };
 
 use indicatif::ProgressBar;
-use rocketmq_client::{CorruptMessage, MessageQueue, Offsets, PullConsumer, PulledMessage};
-use rocketmq_transport::ErrorChain;
-use tokio::time::timeout;
+use rocketmq_client::{CorruptMessage, MessageQueue, OffsetError, PullConsumer, PulledMessage};
+use rocketmq_transport::{ErrorChain, Excerpt};
+use tokio::time::{Instant, timeout};
 
-use super::{
-    args::CopyArgs,
-    checks::{Topic, failed, unread},
-    outage::Outage,
-};
+use super::{args::CopyArgs, checks::unread, cluster::Topic, outage::Outage};
 use crate::{
     error::CommandError,
     output::{stderr, tally::Tally},
@@ -26,55 +22,68 @@ use crate::{
 
 pub(super) struct Source<'a> {
     args: &'a CopyArgs,
+    topic: &'a Topic<'a>,
     consumer: PullConsumer,
-    offsets: Offsets,
-    /// The queues whose committed offset is not known to be at their end, with that end. `None` with
-    /// `--follow`.
-    ends: Option<BTreeMap<MessageQueue, i64>>,
+    max_batch: NonZeroUsize,
+    /// The queues whose committed offset is not known to be at their end. `None` with `--follow`.
+    remaining: Option<BTreeMap<MessageQueue, Remainder>>,
     /// Whether the last batch has reached the end of a queue.
     is_check_due: bool,
+    /// Since when the remaining queues have neither had a message nor a commit.
+    stalled_since: Option<Instant>,
     /// The first message that cannot be read. The copy stops before it.
     unreadable: Arc<OnceLock<CorruptMessage>>,
     outage: Outage,
-    /// Whether the queues keep their ids when they move to other brokers.
-    pub(super) is_static: bool,
     /// About how many messages there are to copy. `None` with `--follow`.
     pub(super) expected: Option<u64>,
     pub(super) read: Tally,
 }
 
+/// The progress in a queue.
+struct Remainder {
+    /// The queue's end at the start of the run.
+    end: i64,
+    /// The highest offset that the broker has reported for the group.
+    committed: i64,
+    /// Whether a batch has had the last message before `end`.
+    is_read: bool,
+}
+
 impl<'a> Source<'a> {
     /// Notes the ends of the queues, and starts to read.
-    pub(super) async fn start(topic: &Topic<'_>, args: &'a CopyArgs) -> Result<Self, CommandError> {
-        let offsets = topic.offsets.clone();
-        let queues = offsets.queues(topic.name).await.map_err(|error| failed(SIDE, error))?;
-        let ends =
-            offsets.latest(queues.clone()).await.into_complete().map_err(|error| failed(SIDE, error))?;
-        let expected = unread(&offsets, &args.group, &ends).await.map_err(|error| failed(SIDE, error))?;
+    pub(super) async fn start(topic: &'a Topic<'a>, args: &'a CopyArgs) -> Result<Self, CommandError> {
+        let cluster = topic.cluster;
+        let ends = ends(topic).await?;
+        let expected =
+            unread(&cluster.offsets, &args.group, &ends).await.map_err(|error| cluster.failed(error))?;
         let unreadable = Arc::new(OnceLock::new());
         let first_unreadable = Arc::clone(&unreadable);
-        let builder = topic
+        let shares = cluster.topics.len().min(MAX_SHARES);
+        let max_batch = NonZeroUsize::new(MAX_BATCH / shares).expect("there are only a few shares");
+        let builder = cluster
             .client
             .pull_consumer(&*args.group, topic.name)
             .start(args.from.into())
-            .max_buffered(2 * MAX_BATCH.get())
+            .max_buffered(2 * max_batch.get())
+            .max_buffered_bytes(MAX_BATCH_BYTES / shares)
             .max_body_bytes(MAX_BODY_BYTES)
             .on_unreadable(move |error| drop(first_unreadable.set(error.clone())));
-        let read = queues.iter().map(MessageQueue::broker).collect();
-        let builder = if args.follow { builder } else { builder.queues(queues) };
+        let builder = if args.follow { builder } else { builder.queues(topic.queues.clone()) };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        consumer.start().await.map_err(|error| failed(SIDE, error))?;
+        consumer.start().await.map_err(|error| cluster.failed(error))?;
+        let remainder = |(queue, end)| (queue, Remainder { end, committed: 0, is_read: false });
         Ok(Self {
             args,
+            topic,
             consumer,
-            offsets,
-            ends: (!args.follow).then(|| ends.into_iter().collect()),
+            max_batch,
+            remaining: (!args.follow).then(|| ends.into_iter().map(remainder).collect()),
             is_check_due: expected == 0,
+            stalled_since: None,
             unreadable,
-            outage: Outage::new(SIDE, args.max_outage),
-            is_static: topic.brokers.iter().any(|broker| broker.static_queues.is_some()),
+            outage: cluster.outage(),
             expected: (!args.follow).then_some(expected.unsigned_abs()),
-            read,
+            read: topic.queues.iter().map(MessageQueue::broker).collect(),
         })
     }
 
@@ -86,16 +95,18 @@ impl<'a> Source<'a> {
     ) -> Result<Option<Vec<PulledMessage>>, CommandError> {
         let consumer = self.consumer.clone();
         let linger = if self.args.follow { FOLLOW_LINGER } else { LINGER };
-        let mut receive = pin!(consumer.receive_batch_within(MAX_BATCH, linger));
+        let mut receive = pin!(consumer.receive_batch_within(self.max_batch, linger));
         loop {
             if let Some(error) = self.unreadable.get() {
-                return Err(failed(SIDE, ErrorChain::new(error)));
+                return Err(self.topic.cluster.failed(ErrorChain::new(error)));
             }
             if self.is_at_ends(bar).await? {
                 return Ok(None);
             }
             match timeout(CHECK_INTERVAL, &mut receive).await {
-                Ok(batch) => return Ok(Some(self.select(batch.map_err(|error| failed(SIDE, error))?))),
+                Ok(batch) => {
+                    return Ok(Some(self.select(batch.map_err(|error| self.topic.cluster.failed(error))?)));
+                }
                 // A queue can end with offsets that have no message, as after a compaction.
                 Err(_) => self.is_check_due = true,
             }
@@ -106,36 +117,65 @@ impl<'a> Source<'a> {
     async fn is_at_ends(&mut self, bar: &ProgressBar) -> Result<bool, CommandError> {
         let mut failure =
             self.consumer.status().brokers.into_iter().find_map(|it| Some(it.error?.to_string()));
-        if let Some(ends) = &mut self.ends
-            && mem::take(&mut self.is_check_due)
-        {
-            let commits = self.consumer.commit().await.into_iter().filter_map(|(_, result)| result.err());
-            let mut errors = Vec::from_iter(commits);
-            for (queue, offset) in
-                self.offsets.committed(&self.args.group, Vec::from_iter(ends.keys().cloned())).await
-            {
-                match offset {
-                    Ok(offset) if offset.unwrap_or(0) >= ends[&queue] => {
-                        ends.remove(&queue);
-                        self.consumer.pause([queue]);
-                    }
-                    Ok(_) => {}
-                    Err(error) => errors.push(error),
-                }
-            }
-            if ends.is_empty() {
+        if mem::take(&mut self.is_check_due) {
+            let errors = self.check_commits().await;
+            if self.remaining.as_ref().is_some_and(BTreeMap::is_empty) {
                 return Ok(true);
             }
             if let Some(error) = errors.iter().find(|error| error.is_permanent()) {
-                return Err(failed(SIDE, error));
+                return Err(self.topic.cluster.failed(error));
             }
             failure = failure.or_else(|| errors.first().map(ToString::to_string));
         }
-        match failure {
+        match failure.or_else(|| self.stall()) {
             Some(error) => _ = self.outage.fail(error, bar)?,
             None => self.outage.end(bar),
         }
         Ok(false)
+    }
+
+    /// Commits, and removes the remaining queues whose broker has their end as the group's offset.
+    async fn check_commits(&mut self) -> Vec<OffsetError> {
+        let Some(remaining) = &mut self.remaining else { return Vec::new() };
+        let (offsets, group) = (&self.topic.cluster.offsets, &self.args.group);
+        let commits = self.consumer.commit().await.into_iter().filter_map(|(_, result)| result.err());
+        let mut errors = Vec::from_iter(commits);
+        let mut overwritten = Vec::new();
+        for (queue, offset) in offsets.committed(group, Vec::from_iter(remaining.keys().cloned())).await {
+            let Some(left) = remaining.get_mut(&queue) else { continue };
+            let offset = match offset {
+                Ok(offset) => offset.unwrap_or(0),
+                Err(error) => {
+                    errors.push(error);
+                    continue;
+                }
+            };
+            if offset > left.committed {
+                (left.committed, self.stalled_since) = (offset, None);
+            }
+            if offset >= left.end {
+                remaining.remove(&queue);
+                self.consumer.pause([queue]);
+            } else if left.is_read {
+                overwritten.push((queue, left.end));
+            }
+        }
+        // A broker that thaws can apply an old commit after a newer one. The consumer has a confirmation of
+        // the newer one, and would never repeat it.
+        if !overwritten.is_empty() {
+            errors
+                .extend(offsets.commit(group, overwritten).await.into_iter().filter_map(|(_, it)| it.err()));
+        }
+        errors
+    }
+
+    /// Describes a wait for an end that does not come closer, as in a queue that has lost its last messages.
+    fn stall(&mut self) -> Option<String> {
+        let (queue, Remainder { end, committed, .. }) = self.remaining.as_ref()?.first_key_value()?;
+        let lasted = self.stalled_since.get_or_insert_with(Instant::now).elapsed();
+        (lasted > self.args.client.timeout().saturating_add(CHECK_INTERVAL)).then(|| {
+            format!("the group stays at offset {committed} of {}, which ended at {end}", Excerpt::text(queue))
+        })
     }
 
     /// Leaves out the messages that this run must not copy. They get no ack, so the next run reads them.
@@ -143,14 +183,24 @@ impl<'a> Source<'a> {
         if let Some(error) = self.unreadable.get() {
             batch.retain(|message| !may_follow(message, error));
         }
-        if let Some(ends) = &self.ends {
+        if let Some(remaining) = &mut self.remaining {
+            let is_static = self.topic.is_static();
             batch.retain(|message| {
-                let queue = message.queue();
-                let moved = || ends.iter().find(|(it, _)| self.is_static && it.id() == queue.id());
-                let end = ends.get_key_value(queue).or_else(moved).map_or(0, |(_, end)| *end);
-                self.is_check_due |= message.queue_offset() + 1 >= end;
-                message.queue_offset() < end
+                let (queue, next) = (message.queue(), message.queue_offset() + 1);
+                let left = if is_static {
+                    remaining.iter_mut().find(|(it, _)| it.id() == queue.id()).map(|(_, left)| left)
+                } else {
+                    remaining.get_mut(queue)
+                };
+                self.is_check_due |= left.as_ref().is_none_or(|left| next >= left.end);
+                left.is_some_and(|left| {
+                    left.is_read |= next == left.end;
+                    next <= left.end
+                })
             });
+        }
+        if !batch.is_empty() {
+            self.stalled_since = None;
         }
         batch.iter().for_each(|message| self.read.add(message.queue().broker()));
         batch
@@ -162,15 +212,35 @@ impl<'a> Source<'a> {
         if report.truncated > 0 {
             stderr::print("warning: a broker of the source has lost its newest messages, as in a failover");
         }
-        let is_at_ends = self.ends.as_ref().is_some_and(BTreeMap::is_empty);
+        let is_at_ends = self.remaining.as_ref().is_some_and(BTreeMap::is_empty);
+        let topic = self.topic.name;
         let problem = match (report.skipped, report.uncommitted) {
-            (count @ 1.., _) => format!("{count} messages had expired before they could be copied"),
+            (count @ 1.., _) => {
+                format!("{count} messages of {topic} had expired before they could be copied")
+            }
             (_, count @ 1..) if !is_at_ends => {
-                format!("the offsets of {count} queues are not committed, so the next run repeats messages")
+                format!(
+                    "the offsets of {count} queues of {topic} are not committed, so the next run repeats messages"
+                )
             }
             _ => return Ok(()),
         };
-        Err(failed(SIDE, problem))
+        Err(self.topic.cluster.failed(problem))
+    }
+}
+
+/// The ends of the queues. Waits for an expected broker that has failed but is still listed.
+async fn ends(topic: &Topic<'_>) -> Result<Vec<(MessageQueue, i64)>, CommandError> {
+    let cluster = topic.cluster;
+    let mut outage = cluster.outage();
+    loop {
+        let ends = cluster.offsets.latest(topic.queues.clone()).await;
+        let is_permanent = ends.iter().any(|(_, end)| end.is_err_and(OffsetError::is_permanent));
+        match ends.into_complete() {
+            Ok(ends) => return Ok(ends),
+            Err(error) if is_permanent || cluster.expected.is_empty() => return Err(cluster.failed(error)),
+            Err(error) => outage.pause(error).await?,
+        }
     }
 }
 
@@ -181,9 +251,11 @@ fn may_follow(message: &PulledMessage, unreadable: &CorruptMessage) -> bool {
         && unreadable.queue_offset().is_none_or(|offset| offset < message.queue_offset())
 }
 
-const SIDE: &str = "source";
-/// Enough to give each of many target queues a large request. The consumer also limits a batch to 16 MiB.
-const MAX_BATCH: NonZeroUsize = NonZeroUsize::new(8_192).expect("not zero");
+/// Enough to give each of many target queues a large request.
+const MAX_BATCH: usize = 8_192;
+const MAX_BATCH_BYTES: usize = 16 << 20;
+/// Several topics divide the limits of a batch, but into no more shares than this, so that requests stay large.
+const MAX_SHARES: usize = 4;
 /// How long a batch waits for more messages.
 const LINGER: Duration = Duration::from_millis(500);
 const FOLLOW_LINGER: Duration = Duration::from_millis(100);

@@ -1,10 +1,10 @@
 //! Stores the copies, and acks their originals.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use indicatif::ProgressBar;
 use rocketmq_client::{
-    Message, PulledMessage, SendError,
+    Message, MessageQueue, PulledMessage, SendError, SendErrorKind, SendReceipt,
     cli_bridge::{Mutex, OrderedSender, PlacedMessage, copies},
 };
 use rocketmq_transport::{ErrorChain, Excerpt};
@@ -13,35 +13,48 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     args::CopyArgs,
-    checks::{Topic, failed},
+    cluster::{Side, Topic, TopicPair},
+    origin::{OffsetSyncs, Origin},
     outage::Outage,
 };
 use crate::{error::CommandError, output::tally::Tally};
 
-pub(super) struct Target {
+pub(super) struct Target<'a> {
+    from: &'a Topic<'a>,
     sender: OrderedSender,
     topic: Arc<str>,
+    /// Whether both topics have the same number of queues for sending.
+    has_equal_queues: bool,
+    syncs: OffsetSyncs,
     outage: Outage,
+    /// The offset after the last copy that this run has stored in a queue.
+    pub(super) ends: BTreeMap<MessageQueue, i64>,
     pub(super) stored: Tally,
 }
 
-impl Target {
+impl<'a> Target<'a> {
     /// Fixes the queues that the run sends to.
-    pub(super) async fn start(topic: &Topic<'_>, args: &CopyArgs) -> Result<Self, CommandError> {
-        let writable =
-            Vec::from_iter(topic.brokers.iter().filter(|it| it.is_writable && it.write_queues > 0));
+    pub(super) async fn start(
+        TopicPair { from, to }: &'a TopicPair<'a>,
+        args: &CopyArgs,
+    ) -> Result<Self, CommandError> {
+        let writable = Vec::from_iter(to.brokers.iter().filter(|it| it.is_writable && it.write_queues > 0));
         if writable.is_empty() {
-            return Err(failed(SIDE, "the topic is closed for writing"));
+            return Err(Side::Target.failed(format_args!("{} is closed for writing", to.name)));
         }
-        let builder = topic.client.producer(GROUP).topics([topic.name]).timeout(args.client.timeout());
+        let builder = to.cluster.client.producer(GROUP).topics([to.name]).timeout(args.client.timeout());
         let producer = builder.queue_selector(args.queue_selector).build();
         let producer = producer.map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        let sender = OrderedSender::new(producer, topic.name.into());
-        sender.start().await.map_err(|error| failed(SIDE, error))?;
+        let sender = OrderedSender::new(producer, to.name.into());
+        sender.start().await.map_err(|error| Side::Target.failed(error))?;
         Ok(Self {
+            from,
             sender,
-            topic: topic.name.into(),
-            outage: Outage::new(SIDE, args.max_outage),
+            topic: to.name.into(),
+            has_equal_queues: from.write_queues() == to.write_queues(),
+            syncs: OffsetSyncs::default(),
+            outage: to.cluster.outage(),
+            ends: BTreeMap::new(),
             stored: writable.iter().map(|broker| &*broker.name).collect(),
         })
     }
@@ -50,15 +63,15 @@ impl Target {
     pub(super) async fn store(
         &mut self,
         mut originals: Vec<PulledMessage>,
-        is_static: bool,
         interrupt: &CancellationToken,
         bar: &ProgressBar,
     ) -> Result<(), CommandError> {
         while !originals.is_empty() && !interrupt.is_cancelled() {
             let mut copies = Vec::with_capacity(originals.len());
             let mut unplaced = None;
+            let mut syncs = self.syncs.clone();
             for (index, original) in originals.iter().enumerate() {
-                match self.place(original, is_static).await {
+                match self.place(original, &mut syncs).await {
                     Ok(copy) => copies.push(copy),
                     Err(error) => {
                         unplaced = Some((index, error));
@@ -67,26 +80,29 @@ impl Target {
                 }
             }
             let outcomes = Mutex::new(vec![None; originals.len()]);
-            let ended = |index: usize, outcome: Result<_, _>| {
+            let ended = |index: usize, outcome: Result<SendReceipt, _>| {
                 if outcome.is_ok() {
                     originals[index].ack();
                     bar.inc(1);
                 }
-                outcomes.lock()[index] = Some(outcome.map(drop));
+                outcomes.lock()[index] = Some(outcome.map(|it| (it.queue().clone(), it.queue_offset())));
             };
             self.sender.send(&copies, interrupt, ended).await;
             let outcomes = outcomes.into_inner();
-            let is_stored = |index: usize| matches!(outcomes[index], Some(Ok(())));
-            for (_, copy) in copies.iter().enumerate().filter(|(index, _)| is_stored(*index)) {
-                self.stored.add(copy.queue.broker());
+            for (original, outcome) in originals.iter().zip(&outcomes) {
+                if let Some(Ok((queue, offset))) = outcome {
+                    self.stored.add(queue.broker());
+                    self.ends.insert(queue.clone(), offset + 1);
+                    self.syncs.stored((original.queue(), original.queue_offset()), (queue, *offset));
+                }
             }
             let failure =
                 outcomes.iter().enumerate().find_map(|(index, it)| Some((index, it.clone()?.err()?)));
-            if is_stored(0) {
+            if matches!(outcomes[0], Some(Ok(_))) {
                 self.outage.end(bar);
             }
             match failure.or(unplaced) {
-                Some((index, error)) if OrderedSender::is_permanent(&error) => {
+                Some((index, error)) if is_permanent(&error) => {
                     return Err(refused(&originals[index], &error));
                 }
                 Some((_, error)) => {
@@ -97,34 +113,56 @@ impl Target {
                 None => {}
             }
             let mut outcomes = outcomes.iter();
-            originals.retain(|_| !matches!(outcomes.next(), Some(Some(Ok(())))));
+            originals.retain(|_| !matches!(outcomes.next(), Some(Some(Ok(_)))));
         }
         Ok(())
     }
 
     /// The copy of `original`, with the queue of its key, or else the one for its source queue.
-    async fn place(&self, original: &PulledMessage, is_static: bool) -> Result<PlacedMessage, SendError> {
+    async fn place(
+        &self,
+        original: &PulledMessage,
+        syncs: &mut OffsetSyncs,
+    ) -> Result<PlacedMessage, SendError> {
         let mut message = Message::from(original.message()).with_topic(Arc::clone(&self.topic));
         copies::complete(&mut message, original.message_id(), original.properties());
-        // The broker of a static topic's queue can change, and its copies must stay in one queue.
-        let broker = if is_static { "" } else { original.queue().broker() };
-        let queue = match self.sender.queue_of_key(&message).await? {
-            Some(queue) => queue,
-            None => self.sender.queue_like(broker, original.queue().id()).await?,
+        let source = self.from.stable_name(original.queue());
+        let position = self.from.position(original.queue()).filter(|_| self.has_equal_queues);
+        let queue = match (self.sender.queue_of_key(&message).await?, position) {
+            (Some(queue), _) => queue,
+            // A selector that stores no key, as Java's, chooses the same position at both sides.
+            (None, Some(position)) => self.sender.queue_like("", position).await?,
+            (None, None) => self.sender.queue_like(source.broker(), source.id()).await?,
         };
+        // A broker may store a message with a priority in another queue.
+        let certain_queue = message.priority().is_none().then_some(&queue);
+        let sync = syncs.place((original.queue(), original.queue_offset()), certain_queue);
+        copies::set_origin(&mut message, Origin { sync, ..Origin::of(source, original) }.to_string());
         Ok(PlacedMessage { message, queue, is_copy: true })
     }
 }
 
+/// The topic had a route at the start, so a missing one means that its brokers are down.
+fn is_permanent(error: &SendError) -> bool {
+    error.is_permanent() && !matches!(error.kind(), SendErrorKind::Route(_))
+}
+
 fn refused(original: &PulledMessage, error: &SendError) -> CommandError {
+    let hint = match error.kind() {
+        SendErrorKind::Answer { remark, .. } if remark.contains(WRONG_TYPE) => {
+            "; a proxy before 5.3.2 takes no copies for a topic of this type, so copy directly to the brokers"
+        }
+        _ => "",
+    };
     CommandError::failed(format_args!(
-        "the message at offset {} of {} cannot be copied, and the next run tries it again: {error}",
+        "the message at offset {} of {} cannot be copied, and the next run tries it again: {error}{hint}",
         original.queue_offset(),
         Excerpt::text(original.queue())
     ))
 }
 
-const SIDE: &str = "target";
+/// A part of the remark with which a proxy refuses a message for a topic of another type.
+const WRONG_TYPE: &str = "TopicMessageType validate failed";
 /// The producer group.
 const GROUP: &str = "rmq-copy";
 /// The limits of the pause after a failed send.

@@ -1,0 +1,258 @@
+//! The two clusters of a copy, and the routes of their topics.
+//!
+//! A name server keeps no trace of a broker that is down. Without that broker, the source would be
+//! incomplete, and the target would get messages in other queues than in the last run. So the operator names
+//! the brokers, and a run waits until all of them are listed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    mem,
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, stream};
+use rocketmq_client::{
+    Admin, AdminError, Client, Listing, MessageQueue, Offsets, TopicBroker,
+    cli_bridge::copies::{qualified, refresh_route},
+};
+use rocketmq_transport::Excerpt;
+
+use super::{args::CopyArgs, outage::Outage};
+use crate::{error::CommandError, output::stderr};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Source,
+    Target,
+}
+
+impl Side {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Source => "source",
+            Self::Target => "target",
+        }
+    }
+
+    /// The error for a failure at this side.
+    pub(super) fn failed(self, error: impl Display) -> CommandError {
+        CommandError::failed(format_args!("the {}: {error}", self.name()))
+    }
+}
+
+pub(super) struct Cluster<'a> {
+    side: Side,
+    pub(super) client: &'a Client,
+    pub(super) admin: Admin,
+    pub(super) offsets: Offsets,
+    /// The names of the copied topics at this side.
+    pub(super) topics: Vec<String>,
+    /// The brokers that the operator has named. May be empty.
+    pub(super) expected: &'a [String],
+    pub(super) timeout: Duration,
+    pub(super) max_outage: Duration,
+}
+
+/// By the name of the topic. A topic that does not exist has no entry.
+pub(super) type Routes<'a> = BTreeMap<&'a str, Listing<TopicBroker>>;
+
+/// A topic with its route at the start.
+pub(super) struct Topic<'a> {
+    pub(super) cluster: &'a Cluster<'a>,
+    pub(super) name: &'a str,
+    /// Sorted by name.
+    pub(super) brokers: Vec<TopicBroker>,
+    /// The readable queues.
+    pub(super) queues: Vec<MessageQueue>,
+}
+
+/// A topic and the one that it is copied to.
+pub(super) struct TopicPair<'a> {
+    pub(super) from: Topic<'a>,
+    pub(super) to: Topic<'a>,
+}
+
+impl<'a> Cluster<'a> {
+    pub(super) fn new(side: Side, client: &'a Client, args: &'a CopyArgs) -> Self {
+        let (topics, expected) = match side {
+            Side::Source => (args.topics(), &args.brokers),
+            Side::Target => {
+                (args.to_topic.clone().map_or_else(|| args.topics(), |it| vec![it]), &args.to_brokers)
+            }
+        };
+        let timeout = args.client.timeout();
+        let (admin, offsets) = (client.admin().timeout(timeout), client.offsets().timeout(timeout));
+        Self { side, client, admin, offsets, topics, expected, timeout, max_outage: args.max_outage }
+    }
+
+    pub(super) fn failed(&self, error: impl Display) -> CommandError {
+        self.side.failed(error)
+    }
+
+    pub(super) const fn outage(&self) -> Outage {
+        Outage::new(self.side.name(), self.max_outage)
+    }
+
+    /// Waits for the expected brokers, and returns the topics in their order. Fails if one does not exist, or
+    /// lacks a master.
+    pub(super) async fn find_topics(&'a self) -> Result<Vec<Topic<'a>>, CommandError> {
+        let mut routes = self.complete_routes().await?;
+        if let Some(partial) = routes.values().find(|route| !route.failures.is_empty()) {
+            stderr::warn_if_partial(partial);
+        }
+        let mut topics = Vec::new();
+        for name in &self.topics {
+            let hint = if self.side == Side::Target { "; --create creates it" } else { "" };
+            let missing = || self.failed(format_args!("{}{hint}", AdminError::TopicNotFound(name.clone())));
+            let brokers = routes.remove(name.as_str()).ok_or_else(missing)?.entries;
+            if let Some(broker) = brokers.iter().find(|broker| broker.master.is_none()) {
+                return Err(self.failed(format_args!("broker {} has no master", Excerpt::name(&broker.name))));
+            }
+            topics.push(Topic { cluster: self, name, queues: self.queues(name, &brokers).await?, brokers });
+        }
+        Ok(topics)
+    }
+
+    /// The routes at a time when all expected brokers are up.
+    pub(super) async fn complete_routes(&self) -> Result<Routes<'_>, CommandError> {
+        let mut routes = self.routes().await?;
+        if self.expected.is_empty() {
+            return Ok(routes);
+        }
+        let mut outage = self.outage();
+        loop {
+            let absence = self.absence(&routes).await;
+            if let Some(absence) = &absence {
+                outage.pause(absence).await?;
+            }
+            // A broker that has registered during the lookups is missing from the earlier ones.
+            let earlier = mem::replace(&mut routes, self.routes().await?);
+            if absence.is_none() && brokers_of(&earlier).eq(brokers_of(&routes)) {
+                return Ok(routes);
+            }
+        }
+    }
+
+    async fn routes(&self) -> Result<Routes<'_>, CommandError> {
+        let look_up = |name| async move { (name, self.admin.route_listing(name).await) };
+        let lookups = stream::iter(self.topics.iter().map(String::as_str)).map(look_up);
+        let mut routes = Routes::new();
+        for (name, route) in lookups.buffered(MAX_CONCURRENT).collect::<Vec<_>>().await {
+            match route {
+                Ok(route) => drop(routes.insert(name, route)),
+                Err(AdminError::TopicNotFound(_)) => {}
+                Err(error @ AdminError::InvalidTopic(_)) => {
+                    return Err(CommandError::usage(format_args!("the {}: {error}", self.side.name())));
+                }
+                Err(error) => return Err(self.failed(error)),
+            }
+        }
+        Ok(routes)
+    }
+
+    /// Says which expected broker cannot be used yet, if there is one.
+    async fn absence(&self, routes: &Routes<'_>) -> Option<String> {
+        let mut unseen = BTreeSet::from_iter(self.expected);
+        for (topic, broker) in brokers_of(routes).filter(|(_, it)| self.expected.contains(&it.name)) {
+            let name = Excerpt::name(&broker.name);
+            if broker.master.is_none() {
+                return Some(format!("broker {name} has no master"));
+            }
+            if self.side == Side::Target && !broker.is_writable {
+                return Some(format!("{topic} is closed for writing at broker {name}"));
+            }
+            unseen.remove(&broker.name);
+        }
+        // A broker need not have any of the topics.
+        let masters = if unseen.is_empty() { Vec::new() } else { self.masters().await.unwrap_or_default() };
+        let absent = unseen.into_iter().find(|name| !masters.contains(name))?;
+        Some(format!("no name server lists the broker {}", Excerpt::name(absent)))
+    }
+
+    /// The names of all brokers that have a master, sorted.
+    pub(super) async fn masters(&self) -> Result<Vec<String>, AdminError> {
+        let nodes = self.admin.describe_cluster().await?.entries.into_iter();
+        Ok(BTreeSet::from_iter(nodes.filter(|it| it.id == 0).map(|it| it.name)).into_iter().collect())
+    }
+
+    /// The readable queues of `topic`, once the client's own route has all `brokers`. Its producers and
+    /// consumers use that route, which can be older, or from a name server that has just restarted.
+    async fn queues(&self, topic: &str, brokers: &[TopicBroker]) -> Result<Vec<MessageQueue>, CommandError> {
+        let mut outage = self.outage();
+        loop {
+            let queues = self.offsets.queues(topic).await.map_err(|error| self.failed(error))?;
+            let listed = BTreeSet::from_iter(queues.iter().map(MessageQueue::broker));
+            let has_queues =
+                |it: &&TopicBroker| it.is_readable && it.read_queues > 0 && it.static_queues.is_none();
+            let Some(missing) = brokers.iter().filter(has_queues).find(|it| !listed.contains(&*it.name))
+            else {
+                return Ok(queues);
+            };
+            refresh_route(self.client, topic);
+            let name = Excerpt::name(&missing.name);
+            outage.pause(format!("broker {name} is not yet in the route of {topic}")).await?;
+        }
+    }
+}
+
+impl Topic<'_> {
+    /// Whether the queues keep their ids when they move to other brokers.
+    pub(super) fn is_static(&self) -> bool {
+        self.brokers.iter().any(|broker| broker.static_queues.is_some())
+    }
+
+    /// The name of one of the topic's queues that does not change: it includes the namespace, and omits the
+    /// broker of a static topic.
+    pub(super) fn stable_name(&self, queue: &MessageQueue) -> MessageQueue {
+        let broker = if self.is_static() { "" } else { queue.broker() };
+        MessageQueue::new(qualified(self.cluster.client, self.name), broker, queue.id())
+    }
+
+    /// The number of queues for sending, whatever the permissions.
+    pub(super) fn write_queues(&self) -> u32 {
+        self.brokers.iter().map(write_queues).fold(0, u32::saturating_add)
+    }
+
+    /// The position of `queue` among the sorted queues for sending, whatever the permissions.
+    pub(super) fn position(&self, queue: &MessageQueue) -> Option<u32> {
+        if self.is_static() {
+            return Some(queue.id());
+        }
+        let index = self.brokers.iter().position(|broker| broker.name == queue.broker())?;
+        let earlier = self.brokers[..index].iter().map(write_queues);
+        (queue.id() < self.brokers[index].write_queues).then(|| earlier.fold(queue.id(), u32::saturating_add))
+    }
+}
+
+/// Prints the options that name the brokers of `topics`, unless the operator has named them all.
+pub(super) fn suggest_brokers(topics: &[TopicPair<'_>]) {
+    let mut is_named = true;
+    let mut names = |side: &mut dyn Iterator<Item = &Topic<'_>>| {
+        let mut names = BTreeSet::new();
+        for topic in side {
+            is_named &= topic.brokers.iter().all(|broker| topic.cluster.expected.contains(&broker.name));
+            names.extend(topic.brokers.iter().map(|broker| Excerpt::name(&broker.name).to_string()));
+        }
+        Vec::from_iter(names).join(",")
+    };
+    let from = names(&mut topics.iter().map(|topic| &topic.from));
+    let to = names(&mut topics.iter().map(|topic| &topic.to));
+    if !is_named {
+        stderr::print(&format!(
+            "note: this run cannot notice a broker that is down. If none is, pass these options from now on: \
+             --brokers {from} --to-brokers {to}"
+        ));
+    }
+}
+
+fn brokers_of<'r>(routes: &'r Routes<'_>) -> impl Iterator<Item = (&'r str, &'r TopicBroker)> {
+    routes.iter().flat_map(|(topic, route)| route.entries.iter().map(move |broker| (&**topic, broker)))
+}
+
+fn write_queues(broker: &TopicBroker) -> u32 {
+    broker.static_queues.as_ref().map_or(broker.write_queues, |ids| ids.len().try_into().unwrap_or(u32::MAX))
+}
+
+/// How many topics are looked up or started at the same time.
+pub(super) const MAX_CONCURRENT: usize = 8;

@@ -1,0 +1,195 @@
+//! `rmq copy --groups` and `--create`.
+
+use std::time::Duration;
+
+use rocketmq_client::{EmbeddedBroker, Message, MessageFilter, MessageQueue, QueuePosition, SendOptions};
+use serde_json::Value;
+
+use crate::{
+    orders::{client, set_fault, struck},
+    process::{PATIENCE, rmq},
+};
+
+/// The command that copies `t` with all brokers named.
+fn move_line(source: &EmbeddedBroker, target: &EmbeddedBroker) -> String {
+    let names = |cluster: &EmbeddedBroker| Vec::from_iter(cluster.brokers().map(|(name, _)| name)).join(",");
+    let (from, to) = (source.namesrv(), target.namesrv());
+    format!(
+        "copy -n {from} --brokers {} -t t -g mover --to-namesrv {to} --to-brokers {} --create",
+        names(source),
+        names(target)
+    )
+}
+
+async fn one_queue() -> EmbeddedBroker {
+    let builder = EmbeddedBroker::builder().topic("t", 1).delay_levels([Duration::ZERO]);
+    builder.start().await.expect("free ports")
+}
+
+async fn queues(cluster: &EmbeddedBroker, topic: &str) -> Vec<MessageQueue> {
+    client(cluster).offsets().timeout(PATIENCE).queues(topic).await.expect("a topic")
+}
+
+/// Stores the given number of messages in each queue.
+async fn fill(cluster: &EmbeddedBroker, topic: &str, counts: &[usize]) {
+    let producer = client(cluster).producer("shop").timeout(PATIENCE).build().expect("valid settings");
+    for (queue, count) in queues(cluster, topic).await.into_iter().zip(counts) {
+        for batch in vec![Message::new(topic, "x"); *count].chunks(1_000) {
+            producer
+                .send_batch(batch, SendOptions::default().with_queue(queue.clone()))
+                .await
+                .expect("a broker");
+        }
+    }
+}
+
+/// Commits `offsets` in the first queues.
+async fn commit(cluster: &EmbeddedBroker, group: &str, topic: &str, offsets: &[i64]) {
+    let offsets = queues(cluster, topic).await.into_iter().zip(offsets.iter().copied());
+    client(cluster)
+        .offsets()
+        .timeout(PATIENCE)
+        .commit(group, offsets)
+        .await
+        .into_complete()
+        .expect("a broker");
+}
+
+/// The offset in each queue, or -1.
+async fn committed(cluster: &EmbeddedBroker, group: &str, topic: &str) -> Vec<i64> {
+    let found =
+        client(cluster).offsets().timeout(PATIENCE).committed(group, queues(cluster, topic).await).await;
+    found.into_complete().expect("a broker").into_iter().map(|(_, it)| it.unwrap_or(-1)).collect()
+}
+
+#[tokio::test]
+async fn groups_continue_where_they_stood_with_their_settings_and_keep_offsets_that_exist() {
+    let source = EmbeddedBroker::builder().brokers(2).topic("t", 2).topic("u", 1).start().await.unwrap();
+    let target = EmbeddedBroker::builder().brokers(3).start().await.unwrap();
+    fill(&source, "t", &[5, 5, 5, 0]).await;
+    fill(&source, "u", &[3, 3]).await;
+    assert_eq!(
+        rmq(&format!("group create -n {} -g billing --max-retries 3", source.namesrv())).await.code,
+        Some(0)
+    );
+    commit(&source, "billing", "t", &[0, 2, 5, 0]).await;
+    commit(&source, "billing", "u", &[1]).await;
+    commit(&source, "audit", "u", &[3, 2]).await;
+    let line = format!("{} -t u --groups billing,audit", move_line(&source, &target));
+
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(0) && ended.out.matches("  set\n").count() == 8, "{ended:?}");
+    assert!(
+        ended.err.contains("no message type for t, u") && ended.err.contains("POP still holds"),
+        "{ended:?}"
+    );
+    assert_eq!(committed(&target, "billing", "t").await, [0, 2, 5, 0]);
+    assert_eq!(committed(&target, "billing", "u").await, [1, 0]);
+    assert_eq!(committed(&target, "audit", "t").await, [-1; 4]);
+    assert_eq!(committed(&target, "audit", "u").await, [3, 2]);
+    assert_eq!(committed(&source, "billing", "u").await, [1, -1]);
+    let described = client(&target).admin().timeout(PATIENCE).describe_group("billing").await.unwrap();
+    assert!(described.brokers.into_iter().all(|it| it.result.unwrap().options.unwrap().max_retries == 3));
+
+    let ended = rmq(&format!("{line} --output json")).await;
+    let report: Value = ended.out.parse().unwrap();
+    let offsets = report["group_offsets"].as_array().unwrap();
+    assert!(offsets.len() == 8 && offsets.iter().all(|it| it["existing"] == it["offset"]), "{ended:?}");
+    assert!(ended.code == Some(0) && !ended.err.contains("created"), "{ended:?}");
+
+    commit(&target, "billing", "t", &[4]).await;
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(1) && ended.err.contains("billing has 4 instead of 0"), "{ended:?}");
+    assert_eq!(committed(&target, "billing", "t").await, [4, 2, 5, 0]);
+}
+
+#[tokio::test]
+async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    fill(&source, "t", &[1]).await;
+    commit(&source, "audit", "t", &[1]).await;
+    let line = move_line(&source, &target);
+    let refuses = async |options: &str, code, text: &str| {
+        let ended = rmq(&format!("{line} {options}")).await;
+        assert!(ended.code == Some(code) && ended.err.contains(text), "{options}: {ended:?}");
+        assert_eq!(committed(&target, "audit", "t").await, [-1]);
+    };
+    refuses("--groups audit --follow", 2, "--follow").await;
+    refuses("--groups audit,mover", 2, "cannot be one of --groups").await;
+    let unnamed = rmq(&format!("{} --groups audit", line.replace("--to-brokers broker-0", ""))).await;
+    assert!(unnamed.code == Some(2) && unnamed.err.contains("--to-brokers"), "{unnamed:?}");
+    refuses("--groups audit,billing", 1, "billing: the source: it has offsets in none").await;
+
+    let service = client(&source);
+    let member = service.group_consumer("billing").subscribe("t", MessageFilter::All);
+    let member = member.start(QueuePosition::Earliest).build().unwrap();
+    let failed = member.receive().await.unwrap();
+    refuses("--groups audit,billing", 1, "the source: it has a running member").await;
+    member.pause_all();
+    failed.retry().await.unwrap();
+    source.wait_for_stored("%RETRY%billing", 1, PATIENCE).await.unwrap();
+    service.shutdown(PATIENCE).await;
+    refuses("--groups audit,billing", 1, "1 retries of the group still wait").await;
+    assert_eq!(rmq(&format!("{line} --groups billing --abandon-retries")).await.code, Some(0));
+
+    let member =
+        client(&target).group_consumer("billing").subscribe("t", MessageFilter::All).build().unwrap();
+    member.start().await.unwrap();
+    refuses("--groups audit,billing --abandon-retries", 1, "the target: it has a running member").await;
+}
+
+#[tokio::test]
+async fn a_group_stops_at_a_copy_from_another_cluster_with_the_same_names() {
+    let (source, namesake, target) = (one_queue().await, one_queue().await, one_queue().await);
+    fill(&source, "t", &[3]).await;
+    fill(&namesake, "t", &[3]).await;
+    commit(&namesake, "mover", "t", &[1]).await;
+    for cluster in [&source, &namesake] {
+        assert_eq!(rmq(&move_line(cluster, &target)).await.code, Some(0));
+    }
+    fill(&source, "t", &[3]).await;
+    commit(&source, "billing", "t", &[5]).await;
+    assert_eq!(rmq(&format!("{} --groups billing", move_line(&source, &target))).await.code, Some(0));
+    assert_eq!(committed(&target, "billing", "t").await, [3]);
+}
+
+#[tokio::test]
+async fn a_backlog_that_was_not_copied_is_reported() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    fill(&source, "t", &[3]).await;
+    commit(&source, "billing", "t", &[1]).await;
+    let ended = rmq(&format!("{} --groups billing --from latest", move_line(&source, &target))).await;
+    assert!(ended.err.contains("2 messages of t wait for billing at the source, but only 0"), "{ended:?}");
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn consecutive_copies_are_not_read() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    let line = move_line(&source, &target);
+    fill(&source, "t", &[30_000]).await;
+    commit(&source, "billing", "t", &[29_000]).await;
+    set_fault(&target, "code=11,delay=1");
+    assert_eq!(rmq(&format!("{line} --groups billing")).await.code, Some(0));
+    assert_eq!(committed(&target, "billing", "t").await, [29_000]);
+    // Only the first batch of a run has no earlier receipt to refer to.
+    assert!(struck(&target) < 8_192 / 32 + 50, "{}", struck(&target));
+}
+
+#[tokio::test]
+async fn only_an_unused_topic_is_completed_at_the_brokers_that_lack_it() {
+    let source =
+        EmbeddedBroker::builder().topic("t", 4).topic("used", 4).topic("other", 4).start().await.unwrap();
+    let target = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    for (topic, queues) in [("t", 2), ("used", 2), ("other", 3)] {
+        let create =
+            format!("topic create -n {} -t {topic} --broker broker-0 --queues {queues}", target.namesrv());
+        assert_eq!(rmq(&create).await.code, Some(0));
+    }
+    fill(&target, "used", &[1]).await;
+    let ended = rmq(&format!("{} -t used -t other", move_line(&source, &target))).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    for (topic, count) in [("t", 4), ("used", 2), ("other", 3)] {
+        assert_eq!(queues(&target, topic).await.len(), count, "{topic}");
+    }
+}
