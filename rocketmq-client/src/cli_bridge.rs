@@ -5,6 +5,8 @@ pub mod copies;
 pub mod decoding;
 mod groups;
 pub mod json;
+mod ordered_sender;
+mod placed_message;
 pub(crate) mod protocol;
 pub mod retries;
 mod scan;
@@ -16,10 +18,11 @@ use std::time::Duration;
 
 pub use self::{
     groups::has_group,
+    ordered_sender::OrderedSender,
+    placed_message::{PlacedMessage, keep_stored_bodies},
     scan::{ReadAhead, is_filtered_exactly, scan},
 };
 pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
-pub use crate::producer::ordered_sender::{OrderedSender, PlacedMessage};
 use crate::{
     admin::{Admin, AdminError, BrokerOutcome, FoundMessages},
     client::Client,

@@ -24,20 +24,18 @@
 //! - [`Producer::request`] to wait for a consumer's reply;
 //! - [`SendError::late_outcome`] or [`Producer::resolve_unknown`] to resolve an unknown outcome.
 
-mod batch;
+pub(crate) mod batch;
 mod builder;
 mod handle;
-#[cfg(feature = "cli")]
-pub(crate) mod ordered_sender;
 mod outcome;
 mod policy;
 mod recall;
 mod reply;
 mod request;
 mod resolve;
-mod send;
-mod state;
-mod submit;
+pub(crate) mod send;
+pub(crate) mod state;
+pub(crate) mod submit;
 mod transaction;
 
 pub use crate::{

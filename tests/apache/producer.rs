@@ -1,7 +1,9 @@
 //! Sends, batches, transactions and requests.
 
 mod batches;
+mod compressed_copies;
 mod dispatch;
+mod divided_lists;
 mod forwarding;
 mod messages;
 mod ordered_sends;

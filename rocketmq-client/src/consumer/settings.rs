@@ -49,7 +49,7 @@ pub(crate) struct ConsumerSettings {
     pub(super) prefetch: Prefetch,
     /// The byte limit up to which the buffer may grow for ordered batches.
     pub(super) max_grown_bytes: usize,
-    pub(super) decode: DecodeLimits,
+    pub(crate) decode: DecodeLimits,
     pub(super) on_unreadable: Option<OnUnreadable>,
     pub(super) before_process: Option<BeforeProcess>,
     pub(super) process_timeout: Duration,

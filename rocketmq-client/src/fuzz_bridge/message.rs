@@ -50,7 +50,7 @@ pub fn decode(
     body: Bytes,
     max_body_bytes: usize,
 ) -> impl Iterator<Item = Result<ReceivedMessage, CorruptMessage>> {
-    received::decode(body, &"broker-a".into(), DecodeLimits { max_body_bytes })
+    received::decode(body, &"broker-a".into(), DecodeLimits { max_body_bytes, ..DecodeLimits::default() })
 }
 
 /// Decodes through the consumer's fast path, which buffers messages inside their response. Returns `None` if

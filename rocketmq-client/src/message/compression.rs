@@ -9,7 +9,7 @@ pub use self::format::CompressionFormat;
 pub(crate) use self::{
     compress::compress,
     decompress::{DecompressError, decompress},
-    format::COMPRESSED,
+    format::{COMPRESSED, COMPRESSION_BITS},
 };
 
 /// Which bodies a producer compresses

@@ -45,6 +45,8 @@ pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, STAR
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The sharding key property of Apache's Go client. Brokers ignore it.
 pub(crate) const GO_SHARDING_KEY: &str = "SHARDING_KEY";
+/// Marks a message that is moved from another cluster. Since 5.3.2, a proxy accepts it for any type of topic.
+pub(crate) const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
 /// The property that marks the half message of a transaction.
 pub(crate) const HALF_MESSAGE: &str = "TRAN_MSG";
 /// The property for the group of the producer of a half message.

@@ -16,6 +16,7 @@ use super::{
         BeforeSend, ProducerState, SendSettings,
         batcher::{AutoBatch, Batcher},
         compressor::Compressor,
+        keyless::KeylessTopics,
         permits::SendPermits,
     },
 };
@@ -421,6 +422,7 @@ impl ProducerBuilder {
             keys: UniqueKeys::at(client.identity.address),
             client,
             batcher: Batcher::new(limits, self.max_submitted, settings.timeout),
+            keyless: KeylessTopics::default(),
             batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             response_time: ResponseTime::default(),

@@ -46,7 +46,7 @@ use super::state::ProducerState;
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Producer(pub(super) Arc<ProducerState>);
+pub struct Producer(pub(crate) Arc<ProducerState>);
 
 impl fmt::Debug for Producer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

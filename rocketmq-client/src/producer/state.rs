@@ -1,9 +1,10 @@
 //! The state that all handles of a producer share.
 
-pub(super) mod batch;
+pub(crate) mod batch;
 pub(super) mod batcher;
 pub(super) mod compressor;
 pub(super) mod in_flight;
+pub(super) mod keyless;
 pub(super) mod permits;
 pub(super) mod sharding_keys;
 mod size_limit;
@@ -11,7 +12,7 @@ pub(super) mod window;
 
 use std::{sync::Arc, time::Duration};
 
-use self::{batcher::Batcher, compressor::Compressor, permits::SendPermits};
+use self::{batcher::Batcher, compressor::Compressor, keyless::KeylessTopics, permits::SendPermits};
 use super::policy::{
     queue_selector::KeyRouting,
     retry::{Duplicates, RetryPauses, WhenUnreachable},
@@ -32,13 +33,14 @@ pub(crate) struct ProducerState {
     /// The producer's registration with its client: its group, and its sends in progress.
     pub(super) member: ClientMember,
     pub(super) keys: UniqueKeys,
-    pub(super) settings: SendSettings,
+    pub(crate) settings: SendSettings,
     /// Changes each message before it is sent.
     pub(super) before_send: Option<BeforeSend>,
     pub(super) metrics: ProducerMetrics,
     /// Sends commits and rollbacks, and handles the brokers' transaction checks while the producer exists.
     pub(super) transactions: Arc<TransactionChecker>,
     pub(super) batcher: Batcher,
+    pub(super) keyless: KeylessTopics,
     /// Whether `send` uses the batcher, as `submit` does.
     pub(super) batches_sends: bool,
     /// `None` if compression is off.
@@ -59,18 +61,18 @@ pub(crate) struct ProducerState {
 pub(super) type BeforeSend = Arc<dyn Fn(&mut Message) + Send + Sync>;
 
 /// The settings that apply to each send.
-pub(super) struct SendSettings {
-    pub(super) timeout: Duration,
+pub(crate) struct SendSettings {
+    pub(crate) timeout: Duration,
     /// `None` unless the application has set it.
     pub(super) attempts: Option<u32>,
     pub(super) duplicates: Duplicates,
     pub(super) accepts_not_durable: bool,
     pub(super) when_unreachable: WhenUnreachable,
     pub(super) attempt_timeout: Duration,
-    pub(super) max_message_size: usize,
+    pub(crate) max_message_size: usize,
     /// Whether time-based delays use the `__STARTDELIVERTIME` property of hosted services.
     pub(super) start_deliver_time: bool,
-    pub(super) key_routing: KeyRouting,
+    pub(crate) key_routing: KeyRouting,
     pub(super) backoff: RetryPauses,
 }
 

@@ -437,7 +437,7 @@ impl<'p> Submission<'p> {
 }
 
 /// Looks up the route as a send does. The lookup gets a full `timeout`, separate from the message's.
-pub(super) async fn look_up_route(
+pub(crate) async fn look_up_route(
     producer: &ProducerState,
     message: &Message,
 ) -> Result<Arc<PublishRoute>, SendError> {

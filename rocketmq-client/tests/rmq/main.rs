@@ -1,6 +1,7 @@
 //! The program `rmq`: its output and its exit codes.
 
 mod broker;
+mod compressed_copies;
 mod config;
 mod consume;
 mod consume_group;

@@ -26,8 +26,8 @@ async fn a_failed_batch_is_reported_and_nothing_follows_it() {
         let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
         let busy = "code=310,skip=1,times=1,answer=2:busy".parse().unwrap();
         broker.set_faults(FaultSite::EveryBroker, [busy]).unwrap();
-        // With this property, the messages need several batches.
-        let flags = format!("--count 300 --size 1 --property p={} --attempts 1", "x".repeat(2_000));
+        // With this size, the messages need several batches.
+        let flags = "--count 300 --size 20000 --attempts 1";
         let ended =
             rmq(&format!("produce -n {} -t t {target} {flags} --output json", broker.namesrv())).await;
         assert!(ended.code == Some(1) && ended.err.contains("stopped to keep the order"), "{ended:?}");

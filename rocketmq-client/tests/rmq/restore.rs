@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rocketmq_client::EmbeddedBroker;
+use rocketmq_client::{EmbeddedBroker, FaultSite};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 
@@ -100,6 +100,34 @@ async fn a_body_that_was_compressed_from_more_than_the_limit_is_restored() {
     let ended = rmq_with_input(&format!("{line} --file -"), input.as_bytes()).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(rmq(&format!("message read -n {} -t t", target.namesrv())).await.out.contains(&body));
+}
+
+#[tokio::test]
+async fn a_line_above_the_limit_stops_a_restore_and_is_told_that_limit() {
+    let (target, line) = target().await;
+    let input = format!("{{\"body\":\"a\"}}\n{}\n{{\"body\":\"b\"}}\n", "x".repeat(26 << 20));
+    let folder = TempDir::new().unwrap();
+    let ended = rmq(&format!("{line} --file {}", save(&folder, &input))).await;
+    let text = format!("{}{}", ended.out, ended.err);
+    assert!(ended.code == Some(1) && text.contains("27262976 bytes, at most 26214400 are"), "{text}");
+    assert!(text.contains("continue at line 2") && target.stored_count("t") == 1, "{text}");
+}
+
+#[tokio::test]
+async fn lines_without_an_order_move_to_another_broker_and_their_failure_stops_nothing() {
+    let input = "{\"body\":\"a\"}\n".repeat(90);
+    let (target, line) = target().await;
+    target.set_faults(FaultSite::Broker(0), ["code=310,answer=14:full".parse().unwrap()]).unwrap();
+    let ended = rmq_with_input(&format!("{line} --file -"), input.as_bytes()).await;
+    assert_eq!((ended.code, target.stored_count("t")), (Some(0), 90), "{ended:?}");
+
+    let input = input + r#"{"body":"last","sharding_key":"k"}"#;
+    let target = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    set_fault(&target, "code=310,times=1,answer=2:busy");
+    let line = format!("produce -n {} -t t --input json --attempts 1 --file -", target.namesrv());
+    let ended = rmq_with_input(&line, input.as_bytes()).await;
+    assert!(ended.code == Some(1) && !ended.out.contains("continue"), "{ended:?}");
+    assert_eq!(target.stored("t").last().unwrap().body, "last");
 }
 
 #[cfg_attr(not(unix), ignore = "needs signals")]

@@ -1,13 +1,14 @@
 //! The sequential round trips of commands, at a usual size with one broker and at a large size with several.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use rocketmq_client::{
     BrokerSelection, Client, EmbeddedBroker, GroupOptions, Message, MessageQueue, SendOptions,
 };
+use serde_json::{Value, json};
 
-use crate::{lockstep::count, process::PATIENCE};
+use crate::{fixtures::file_in, lockstep::count, process::PATIENCE};
 
 struct Cluster {
     broker: EmbeddedBroker,
@@ -93,7 +94,7 @@ fn numbered(topic: &str, number: usize) -> Message {
 
 /// The field `name` of each line of JSON, as JSON.
 fn column(lines: &str, name: &str) -> Vec<String> {
-    let field = |line| serde_json::from_str::<serde_json::Value>(line).expect("JSON")[name].to_string();
+    let field = |line| serde_json::from_str::<Value>(line).expect("JSON")[name].to_string();
     lines.lines().map(field).collect()
 }
 
@@ -113,7 +114,7 @@ async fn the_offsets_of_many_queues_are_read_together() {
         };
         cluster.commit(queues.iter().filter_map(|queue| Some((queue.clone(), committed(queue)?)))).await;
         let (out, _) = costs.run(&cluster, "offsets -t t -g g --output json", 16).await;
-        let json = |queue| serde_json::json!(committed(queue)).to_string();
+        let json = |queue| json!(committed(queue)).to_string();
         assert_eq!(column(&out, "committed"), Vec::from_iter(queues.iter().map(json)));
         let (out, _) = costs.run(&cluster, "offsets -t t --output json", 8).await;
         assert_eq!(column(&out, "offset"), ["1", "0"].repeat(queues.len() / 2));
@@ -124,7 +125,7 @@ async fn the_offsets_of_many_queues_are_read_together() {
         costs.run(&cluster, "message read -t t", filled.len() / 4 + 16).await;
         costs.run(&cluster, "group describe -g g", 24).await;
         let (out, _) = costs.run(&cluster, "group reset -g g -t t --to latest --yes --output json", 32).await;
-        let plan: serde_json::Value = out.lines().next().unwrap().parse().unwrap();
+        let plan: Value = out.lines().next().unwrap().parse().unwrap();
         let from = plan["queues"].as_array().unwrap().iter().map(|queue| queue["from"].to_string());
         assert!(from.eq(queues[..per_broker as usize].iter().map(json)));
         costs.run(&cluster, "group reset -g g -t t --to earliest --yes", 64).await;
@@ -262,6 +263,65 @@ async fn other_commands_take_few_round_trips_in_a_large_cluster() {
         costs.run(&cluster, "group list", size as usize / 8 + 8).await;
     }
     costs.finish();
+}
+
+/// The round trips of `rmq produce --input json` for `lines`, to a topic with this number of `queues`.
+async fn produce_json(queues: u32, lines: impl Iterator<Item = Value>) -> (EmbeddedBroker, usize) {
+    let broker = EmbeddedBroker::builder().topic("t", queues).max_retained_bytes(1 << 30);
+    let broker = broker.start().await.expect("a free port");
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = file_in(&folder, "lines.jsonl");
+    fs::write(&file, String::from_iter(lines.map(|line| format!("{line}\n")))).expect("a folder");
+    let (ended, cost) =
+        count(&format!("produce -n {} -t t --input json --file {file}", broker.namesrv())).await;
+    assert_eq!(ended.code, Some(0), "{}", ended.err);
+    println!("{} messages in {queues} queues: {cost:?}", broker.stored_count("t"));
+    (broker, cost.round_trips)
+}
+
+#[tokio::test]
+async fn json_lines_without_a_key_share_requests_are_spread_and_keep_their_order_in_one_queue() {
+    // The second input has a key in nine of ten lines.
+    for (lines, keyless_step, limit) in [(500, 1, 20), (1_000, 10, 30)] {
+        for queues in [1, 4] {
+            let line = |number: usize| {
+                let key = (!number.is_multiple_of(keyless_step)).then(|| (number % 16).to_string());
+                json!({ "body": number.to_string(), "sharding_key": key })
+            };
+            let (broker, round_trips) = produce_json(queues, (0..lines).map(line)).await;
+            assert!(round_trips <= limit, "{round_trips}");
+            let stored = broker.stored("t");
+            assert_eq!(stored.len(), lines);
+            assert!(
+                (0..queues).all(|id| stored.iter().filter(|it| it.queue.id() == id).count() >= lines / 8)
+            );
+            assert!(
+                queues > 1 || stored.iter().enumerate().all(|(number, it)| it.body == number.to_string())
+            );
+        }
+    }
+}
+
+/// A backup lists its queues one after the other, so a restore mostly has a single request in flight.
+async fn restore(queues: u32, per_queue: u32) -> usize {
+    let line = |number: u32| {
+        let id = format!("{number:032X}");
+        json!({ "msg_id": id, "broker": "broker-0", "queue_id": number / per_queue, "body": "x".repeat(100) })
+    };
+    let (broker, round_trips) = produce_json(queues, (0..queues * per_queue).map(line)).await;
+    assert_eq!(broker.stored_count("t"), (queues * per_queue) as usize);
+    round_trips
+}
+
+#[tokio::test]
+async fn a_restore_of_one_queue_makes_large_requests() {
+    assert!(restore(1, 10_000).await <= 20);
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_restore_of_eight_long_queues_makes_large_requests() {
+    assert!(restore(8, 25_000).await <= 300);
 }
 
 /// The limit on the requests of a command at one server.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, iter, time::Duration};
 
+use bytes::Bytes;
 use futures_util::{
     future::{join, join_all},
     poll,
@@ -18,12 +19,17 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, answer};
 
+/// A message with a key, so that the first one is not sent alone, as in `keyless_messages.rs`.
+pub(crate) fn event(body: impl Into<Bytes>) -> Message {
+    Message::new("orders", body).with_keys(["k"])
+}
+
 /// Sends a message for each body at the same time.
 async fn send_all<const N: usize>(
     producer: &Producer,
     bodies: [&'static str; N],
 ) -> Vec<Result<SendReceipt, SendError>> {
-    join_all(bodies.map(|body| producer.send(Message::new("orders", body)))).await
+    join_all(bodies.map(|body| producer.send(event(body)))).await
 }
 
 fn is_batch(request: &Command) -> bool {
@@ -40,7 +46,7 @@ async fn messages_that_are_sent_at_the_same_time_share_a_queue_and_each_has_its_
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 4).start().await.unwrap();
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
     let producer = producer.auto_batch(AutoBatch::default()).build().unwrap();
-    let messages = (0..50).map(|number| Message::new("orders", number.to_string()).with_tag("fruit"));
+    let messages = (0..50).map(|number| event(number.to_string()).with_tag("fruit"));
     let receipts = join_all(messages.map(|message| producer.send(message))).await;
     let stored = broker.stored("orders");
     assert_eq!(stored.len(), 50);
@@ -85,9 +91,9 @@ async fn a_batch_waits_for_further_messages_only_if_that_is_configured() {
         let producer = network.producer().auto_batch(limits).build().unwrap();
         let later = async {
             sleep(30 * MS).await;
-            producer.send(Message::new("orders", "later")).await
+            producer.send(event("later")).await
         };
-        let (first, second) = join(producer.send(Message::new("orders", "first")), later).await;
+        let (first, second) = join(producer.send(event("first")), later).await;
         assert_eq!(broker.count(SEND), requests);
         let (first, second) = (first.unwrap(), second.unwrap());
         assert_eq!((first.elapsed(), second.elapsed()), (limits.max_delay, limits.max_delay * 2 / 5));
@@ -104,7 +110,7 @@ async fn messages_wait_at_most_20_ms_for_the_batches_in_flight() {
     let start = Instant::now();
     join_all((0..10).map(async |number| {
         sleep(number * MS).await;
-        producer.send(Message::new("orders", "x")).await.unwrap()
+        producer.send(event("x")).await.unwrap()
     }))
     .await;
     let times = broker.times(SEND).into_iter().map(|at| at - start);
@@ -118,7 +124,7 @@ async fn a_dropped_send_leaves_its_batch_and_does_not_end_it() {
     let broker = network.always("a:1", Reply::Stored(100 * MS, 0));
     let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
     let [mut early, mut late, other] =
-        ["early", "late", "other"].map(|body| Box::pin(producer.send(Message::new("orders", body))));
+        ["early", "late", "other"].map(|body| Box::pin(producer.send(event(body))));
     assert!(poll!(&mut early).is_pending() && poll!(&mut late).is_pending());
     drop(early);
     let drop_later = async {
@@ -136,7 +142,7 @@ async fn a_batch_whose_callers_have_all_dropped_their_sends_is_not_sent() {
     network.name_server(ONE_BROKER);
     let broker = network.always("a:1", STORED);
     let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
-    let mut sends = ["a", "b"].map(|body| Box::pin(producer.send(Message::new("orders", body))));
+    let mut sends = ["a", "b"].map(|body| Box::pin(producer.send(event(body))));
     for send in &mut sends {
         assert!(poll!(send).is_pending());
     }
@@ -205,7 +211,7 @@ async fn a_send_that_was_dropped_is_not_repeated_after_the_rejection_of_its_batc
         false => STORED,
     });
     let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
-    let [dropped, kept] = ["dropped", "kept"].map(|body| producer.send(Message::new("orders", body)));
+    let [dropped, kept] = ["dropped", "kept"].map(|body| producer.send(event(body)));
     let (dropped, kept) = join(tokio::time::timeout(50 * MS, dropped), kept).await;
     assert!(dropped.is_err() && kept.is_ok());
     sleep(100 * MS).await;
@@ -224,7 +230,7 @@ async fn no_message_is_sent_again_alone_if_it_was_rejected_alone_or_its_batch_ma
         let mut batches = AutoBatch::default();
         batches.max_delay = MS;
         let producer = network.producer().auto_batch(batches).build().unwrap();
-        for sent in join_all((0..messages).map(|_| producer.send(Message::new("orders", "x")))).await {
+        for sent in join_all((0..messages).map(|_| producer.send(event("x")))).await {
             assert_eq!(sent.unwrap_err().certainty(), certainty);
         }
         assert_eq!(broker.count(SEND), 1);
@@ -240,7 +246,7 @@ async fn a_message_with_time_left_is_not_sent_again_after_its_batch_got_no_respo
     let sends = [1_000, 1_090].map(|budget| {
         let mut options = SendOptions::default();
         options.deadline = Some(RequestDeadline::after(budget * MS));
-        producer.send_with(Message::new("orders", "x"), options)
+        producer.send_with(event("x"), options)
     });
     for sent in join_all(sends).await {
         assert_eq!(sent.unwrap_err().certainty(), Certainty::Unknown);
@@ -257,7 +263,7 @@ async fn a_message_outlives_an_unsent_batch_that_ends_before_its_deadline() {
     let sends = [1_000, 1_090, 2_000].map(|budget| {
         let mut options = SendOptions::default();
         options.deadline = Some(RequestDeadline::after(budget * MS));
-        producer.send_with(Message::new("orders", "x"), options)
+        producer.send_with(event("x"), options)
     });
     for (sent, budget) in join_all(sends).await.into_iter().zip([1_000, 1_090, 2_000]) {
         let error = sent.unwrap_err();
@@ -272,10 +278,10 @@ async fn messages_that_need_a_request_of_their_own_get_one() {
     network.name_server(ONE_BROKER);
     let broker = network.always("a:1", STORED);
     let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
-    let plain = || Message::new("orders", "x");
+    let plain = || event("x");
     let keyed = plain().with_sharding_key("customer-17").unwrap();
     let delayed = plain().with_delay(rocketmq_client::Delay::Level(1));
-    let large = Message::new("orders", vec![0; 200_000]);
+    let large = event(vec![0; 200_000]);
     let sends = [keyed, delayed, large, plain(), plain()].map(|message| producer.send(message));
     assert!(join_all(sends).await.iter().all(Result::is_ok));
     let batches: Vec<_> = broker.seen(SEND).iter().map(is_batch).collect();
@@ -301,8 +307,7 @@ async fn a_shutdown_waits_for_the_messages_of_an_open_batch() {
     let mut limits = AutoBatch::default();
     limits.max_delay = 50 * MS;
     let producer = network.producer().auto_batch(limits).build().unwrap();
-    let mut sends: Vec<_> =
-        iter::repeat_with(|| Box::pin(producer.send(Message::new("orders", "x")))).take(3).collect();
+    let mut sends: Vec<_> = iter::repeat_with(|| Box::pin(producer.send(event("x")))).take(3).collect();
     for send in &mut sends {
         assert!(poll!(send).is_pending());
     }

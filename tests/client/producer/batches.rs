@@ -5,10 +5,13 @@ use rocketmq_client::{
 };
 use rocketmq_transport::{Certainty, test_support::steady_clock};
 
-use crate::support::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer};
+use crate::{
+    producer::auto_batch::event,
+    support::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer},
+};
 
 fn messages(number: usize) -> Vec<Message> {
-    (0..number).map(|number| Message::new("orders", number.to_string())).collect()
+    (0..number).map(|number| event(number.to_string())).collect()
 }
 
 fn limits(max_messages: usize) -> BatchLimits {

@@ -22,8 +22,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::support::network::{
-    MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, lock, message,
+use crate::{
+    producer::auto_batch::event,
+    support::network::{
+        MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, lock, message,
+    },
 };
 
 const OK: &str = "stored";
@@ -47,7 +50,7 @@ pub(crate) fn batches_of(max_messages: usize) -> AutoBatch {
 }
 
 pub(crate) fn keyed(body: &str) -> Message {
-    Message::new("orders", body.to_owned()).with_sharding_key(&body[..1]).expect("a valid key")
+    event(body.to_owned()).with_sharding_key(&body[..1]).expect("a valid key")
 }
 
 async fn submit(producer: &Producer, bodies: &str) -> Vec<PendingSend> {

@@ -113,6 +113,7 @@ fn a_shutdown_keeps_its_bound_in_any_runtime() {
 /// The task of a batch or a queue runs in the runtime of its first message.
 #[test]
 fn messages_that_were_submitted_in_another_runtime_are_sent_when_the_first_one_ends() {
+    let message = || message().with_keys(["k"]);
     let keyed = message().with_sharding_key("order-17").unwrap();
     for (message, is_in_flight) in
         [(message(), false), (message(), true), (keyed.clone(), false), (keyed, true)]

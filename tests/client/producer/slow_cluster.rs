@@ -343,7 +343,7 @@ async fn each_message_of_a_batch_is_heard_until_its_own_deadline() {
         let mut limits = AutoBatch::default();
         limits.max_delay = 250 * MS;
         let producer = network.producer().auto_batch(limits).build().unwrap();
-        assert_eq!(places(&open_loop(&producer, message(), 3, 100 * MS).await), expected);
+        assert_eq!(places(&open_loop(&producer, message().with_keys(["k"]), 3, 100 * MS).await), expected);
         assert_eq!(broker.count(SEND), 1);
     }
 }
@@ -361,8 +361,10 @@ async fn the_newer_message_of_an_expired_batch_is_resent_only_if_attempts_are_le
             sleep(3_010 * MS).await;
             broker.cut();
         };
-        let (results, ()) =
-            tokio::join!(open_loop(&producer, message(), 2, 200 * MS), cut_between_the_deadlines);
+        let (results, ()) = tokio::join!(
+            open_loop(&producer, message().with_keys(["k"]), 2, 200 * MS),
+            cut_between_the_deadlines
+        );
         assert_eq!([results[0].is_ok(), results[1].is_ok()], [false, attempts == 2]);
         assert_eq!(broker.count(SEND), attempts as usize);
     }

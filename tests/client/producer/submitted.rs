@@ -12,7 +12,10 @@ use tokio::{
 use tracing::Level;
 
 use crate::{
-    producer::ordered_sends::{batches_of, broker, keyed, outcomes, requests},
+    producer::{
+        auto_batch::event,
+        ordered_sends::{batches_of, broker, keyed, outcomes, requests},
+    },
     support::network::{MS, Reply, SEND, STORED, answer},
 };
 
@@ -23,8 +26,7 @@ const WITHOUT_WINDOW: Duration = Duration::from_secs(60);
 async fn submit(producer: &Producer, bodies: impl IntoIterator<Item = impl ToString>) -> Vec<PendingSend> {
     let mut pending = Vec::new();
     for body in bodies {
-        pending
-            .push(producer.submit(Message::new("orders", body.to_string())).await.expect("a valid message"));
+        pending.push(producer.submit(event(body.to_string())).await.expect("a valid message"));
     }
     pending
 }

@@ -2,7 +2,8 @@
 //! the current time.
 //!
 //! Each send to such a broker fails and still leaves a copy. Only a send can show that the broker has
-//! recovered, so one at a time is let through as a *probe*, with a pause in between.
+//! recovered, so one at a time is let through as a *probe*, with a pause in between. A send that
+//! would fail with its probe, although another broker could take it, serves as one only rarely.
 
 use std::{
     sync::{
@@ -39,9 +40,18 @@ struct Fault {
     status: SendStatus,
     /// The start of the latest attempt that was not durable. Only a later one can show a recovery.
     began: Instant,
+    /// When the first and the latest of those attempts ended.
+    first_failure: Instant,
+    latest_failure: Instant,
     /// `None` while a probe is in flight.
     next_probe: Option<Instant>,
     pauses: Backoff,
+    /// When the latest probe began, or else the fault.
+    probed_at: Instant,
+    /// How many nodes of the broker a route listed last.
+    listed: Option<usize>,
+    /// When a replica that has returned to the route should have caught up.
+    caught_up_at: Option<Instant>,
 }
 
 impl Fault {
@@ -67,16 +77,59 @@ impl Durability {
         self.fault.lock().as_ref().is_some_and(|fault| fault.next_probe.is_some_and(|at| now < at))
     }
 
+    /// The status, if the broker is known to have lacked durability for longer than `timeout`. Waiting for it
+    /// would then most likely only hold up the caller. That knowledge expires once the probes have ceased.
+    #[inline]
+    pub(crate) fn outage(&self, timeout: Duration, now: Instant) -> Option<SendStatus> {
+        if !self.is_lacking() {
+            return None;
+        }
+        let fault = self.fault.lock();
+        let Fault { status, first_failure, latest_failure, .. } = *fault.as_ref()?;
+        // The next probe follows a pause, and can take a whole timeout.
+        let is_recent = now - latest_failure <= timeout.saturating_add(2 * MAX_PAUSE);
+        (is_recent && latest_failure - first_failure > timeout).then_some(status)
+    }
+
+    /// Records that a route lists this number of the broker's `nodes`, which are its master and its replicas.
+    /// Returns whether that is the first count since the fault began.
+    pub(crate) fn record_listed(&self, nodes: usize, now: Instant) -> bool {
+        let Some(fault) = &mut *self.fault.lock() else { return false };
+        let Some(before) = fault.listed.replace(nodes) else { return true };
+        if nodes != before {
+            fault.caught_up_at = (nodes > before).then(|| now + CATCH_UP);
+        }
+        false
+    }
+
+    /// Whether a probe is worth the failure of a send that another broker could take.
+    pub(crate) fn is_worth_a_failure(&self, now: Instant) -> bool {
+        let fault = self.fault.lock();
+        fault.as_ref().is_none_or(|it| it.caught_up_at.unwrap_or(it.probed_at + COSTLY_PROBE_PAUSE) <= now)
+    }
+
     /// Records the `status` of an attempt that started at `began`.
     #[cold]
     pub(crate) fn record(&self, status: SendStatus, began: Instant, now: Instant) {
         let mut fault = self.fault.lock();
         match &mut *fault {
             _ if status == SendStatus::Stored => drop(fault.take_if(|known| known.began < began)),
-            Some(known) => (known.status, known.began) = (status, known.began.max(began)),
+            Some(known) => {
+                (known.status, known.began, known.latest_failure) = (status, known.began.max(began), now);
+            }
             None => {
                 let mut pauses = Backoff::new(MIN_PAUSE, MAX_PAUSE);
-                *fault = Some(Fault { status, began, next_probe: Some(now + pauses.next()), pauses });
+                *fault = Some(Fault {
+                    status,
+                    began,
+                    first_failure: now,
+                    latest_failure: now,
+                    next_probe: Some(now + pauses.next()),
+                    pauses,
+                    probed_at: now,
+                    listed: None,
+                    caught_up_at: None,
+                });
             }
         }
         let is_lacking = fault.is_some();
@@ -91,7 +144,11 @@ impl Durability {
     /// [`end_probe`](Self::end_probe).
     #[cold]
     pub(crate) fn begin_probe(&self, now: Instant) -> bool {
-        self.fault.lock().as_mut().is_some_and(|fault| fault.next_probe.take_if(|at| *at <= now).is_some())
+        let mut fault = self.fault.lock();
+        let Some(fault) = fault.as_mut().filter(|fault| fault.is_probe_due(now)) else { return false };
+        (fault.next_probe, fault.probed_at) = (None, now);
+        fault.caught_up_at.take_if(|at| *at <= now);
+        true
     }
 
     #[cold]
@@ -125,3 +182,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between probes. It is well below the default timeout, so that waiting sends see a
 /// recovery.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// How long a replica is given after a route lists it again. It registers seconds before it replicates.
+const CATCH_UP: Duration = Duration::from_secs(30);
+/// The pause between probes whose failure the application sees, while no route shows a recovery.
+const COSTLY_PROBE_PAUSE: Duration = Duration::from_secs(180);

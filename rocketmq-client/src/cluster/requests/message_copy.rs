@@ -21,7 +21,7 @@ use crate::{
     compatibility::Feature,
     error::operation::OperationError,
     message::{
-        compression::{Compression, compress},
+        compression::{COMPRESSION_BITS, Compression, compress},
         namespace::Namespace,
         properties::{
             self, DELAY, DELAYS, DISPATCH, FIRST_POP_TIME, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS,
@@ -74,7 +74,7 @@ pub(crate) enum CopyTarget {
 impl<'a> MessageCopy<'a> {
     /// False if the message has no body, as when it is part of a batch record that cannot be read.
     pub(crate) fn is_possible(message: &ReceivedMessage) -> bool {
-        !message.body().is_empty() || message.unreadable_body().is_some()
+        !message.body().is_empty() || message.stored_body().is_some()
     }
 
     /// `None` unless a copy [is possible](Self::is_possible). A body that cannot be read is copied as it was
@@ -87,7 +87,7 @@ impl<'a> MessageCopy<'a> {
         if !Self::is_possible(message) {
             return None;
         }
-        let (body, sys_flag) = match message.unreadable_body() {
+        let (body, sys_flag) = match message.stored_body() {
             Some(stored) => (stored.bytes.clone(), stored.sys_flag & COMPRESSION_BITS),
             None => compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0)),
         };
@@ -214,8 +214,6 @@ fn is_copied(property: &str) -> bool {
 const LOCKED_OUT: &str = "the group holds a queue lock, which would make this retry a dead letter";
 /// Occurs in every broker remark about an invalid or unsupported timer.
 const OF_TIMER: &str = "timer message";
-/// The bits of a `sysFlag` that say whether and how a body is compressed (`MessageSysFlag`).
-const COMPRESSION_BITS: i32 = 0x701;
 
 /// Properties that describe the original's path through its broker (`MessageConst`). They would delay or
 /// divert a copy, make it a half message, or get it rejected.

@@ -28,7 +28,7 @@ use crate::{
 #[must_use]
 pub struct PullConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
-    pub(super) settings: ConsumerSettings,
+    pub(crate) settings: ConsumerSettings,
     pub(super) fetch: FetchSettings,
     /// `None` for all queues of the topic.
     pub(super) queues: Option<Vec<MessageQueue>>,

@@ -8,21 +8,25 @@ use super::{format::CompressionFormat, lz4};
 
 /// Compresses `body`. Returns `None` if the result is not smaller.
 pub(crate) fn compress(body: &[u8], format: CompressionFormat) -> Option<Vec<u8>> {
-    let compressed = match format {
-        CompressionFormat::Zlib => zlib(body),
+    encode(body, format, body.len()).filter(|compressed| compressed.len() < body.len())
+}
+
+/// Encodes `body` in `format`, even if that enlarges it. May give up once the result exceeds `max_len`.
+pub(crate) fn encode(body: &[u8], format: CompressionFormat, max_len: usize) -> Option<Vec<u8>> {
+    match format {
+        CompressionFormat::Zlib => zlib(body, max_len),
         CompressionFormat::Lz4 => lz4::compress(body),
         // On any error, the body is sent uncompressed.
         #[cfg(feature = "zstd")]
         CompressionFormat::Zstd => zstd::bulk::compress(body, zstd::DEFAULT_COMPRESSION_LEVEL).ok(),
-    };
-    compressed.filter(|compressed| compressed.len() < body.len())
+    }
 }
 
-/// Returns `None` if the result is longer than `body`.
-fn zlib(body: &[u8]) -> Option<Vec<u8>> {
+/// Returns `None` if the result is longer than `max_len`.
+fn zlib(body: &[u8], max_len: usize) -> Option<Vec<u8>> {
     ZLIB.with_borrow_mut(|state| {
         state.reset();
-        let mut compressed = Vec::with_capacity(body.len());
+        let mut compressed = Vec::with_capacity(max_len);
         let status = state.compress_vec(body, &mut compressed, FlushCompress::Finish);
         compressed.shrink_to_fit();
         (status.ok()? == Status::StreamEnd).then_some(compressed)

@@ -48,3 +48,5 @@ pub(super) const UNNAMED_ZLIB: i32 = 0;
 pub(super) const LZ4: i32 = 1;
 pub(super) const ZSTD: i32 = 2;
 pub(super) const ZLIB: i32 = 3;
+/// All bits that concern compression.
+pub(crate) const COMPRESSION_BITS: i32 = COMPRESSED | TYPE_MASK << TYPE_SHIFT;

@@ -45,7 +45,7 @@ impl ReceivedMessageBuilder {
             record_offset: 0,
             log_offset: 0,
             storage: Storage::OwnRecord,
-            unreadable_body: None,
+            stored_body: None,
             flag,
             born_timestamp: now,
             born_host: host,

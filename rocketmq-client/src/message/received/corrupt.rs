@@ -81,7 +81,7 @@ impl CorruptMessage {
 
     /// The bytes of the body that is kept for a copy.
     pub(crate) fn stored_len(&self) -> usize {
-        self.header().and_then(ReceivedMessage::unreadable_body).map_or(0, |body| body.bytes.len())
+        self.header().and_then(ReceivedMessage::stored_body).map_or(0, |body| body.bytes.len())
     }
 
     /// The same error for a message that is in no queue.

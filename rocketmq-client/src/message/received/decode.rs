@@ -24,11 +24,13 @@ use crate::message::{
 pub(crate) struct DecodeLimits {
     /// The maximum length of a body, or of a batch, after its decompression. Default 32 MiB.
     pub(crate) max_body_bytes: usize,
+    /// Whether a message keeps its compressed body beside the decompressed one. Default false.
+    pub(crate) keeps_stored_body: bool,
 }
 
 impl Default for DecodeLimits {
     fn default() -> Self {
-        Self { max_body_bytes: 32 << 20 }
+        Self { max_body_bytes: 32 << 20, keeps_stored_body: false }
     }
 }
 
@@ -125,7 +127,7 @@ impl ReceivedMessages {
             Err(error) => {
                 let body = release_shared(record.body.clone(), self.response_len);
                 let sys_flag = record.sys_flag;
-                let header = ReceivedMessage::new(self.content(record)).with_unreadable_body(body, sys_flag);
+                let header = ReceivedMessage::new(self.content(record)).with_stored_body(body, sys_flag);
                 Err(CorruptMessage::of(header, error.into()))
             }
         }
@@ -140,6 +142,7 @@ impl ReceivedMessages {
             stored: release_shared(body.clone(), self.response_len),
             sys_flag,
             max_bytes: self.limits.max_body_bytes,
+            is_kept: self.limits.keeps_stored_body,
         });
         if sys_flag & BATCH != BATCH {
             let (body, packed) = match compressed {

@@ -44,8 +44,9 @@ pub(super) struct Content {
     /// Encoded properties.
     pub(super) properties: String,
     pub(super) body: Bytes,
-    /// Set if the body cannot be read, and `body` is empty for that reason.
-    pub(super) unreadable_body: Option<Arc<StoredBody>>,
+    /// Set if the body cannot be read, and `body` is empty for that reason, or if the
+    /// [`DecodeLimits`](super::decode::DecodeLimits) ask for it.
+    pub(super) stored_body: Option<Arc<StoredBody>>,
     /// The broker-assigned id. It is built lazily, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
 }
@@ -90,7 +91,7 @@ impl Content {
             attempt: u32::try_from(record.reconsume_times).unwrap_or_default() + 1,
             properties,
             body,
-            unreadable_body: None,
+            stored_body: None,
             offset_message_id: OnceLock::new(),
         }
     }
@@ -106,16 +107,16 @@ impl ReceivedMessage {
         self
     }
 
-    /// Keeps a body that cannot be read, so that the message can still be copied to the dead letters.
-    pub(super) fn with_unreadable_body(mut self, bytes: Bytes, sys_flag: i32) -> Self {
+    /// Keeps the body as it is stored, for a copy. A dead letter needs that if the body cannot be read.
+    pub(super) fn with_stored_body(mut self, bytes: Bytes, sys_flag: i32) -> Self {
         if self.0.storage == Storage::OwnRecord {
-            Arc::make_mut(&mut self.0).unreadable_body = Some(Arc::new(StoredBody { bytes, sys_flag }));
+            Arc::make_mut(&mut self.0).stored_body = Some(Arc::new(StoredBody { bytes, sys_flag }));
         }
         self
     }
 
-    pub(crate) fn unreadable_body(&self) -> Option<&StoredBody> {
-        self.0.unreadable_body.as_deref()
+    pub(crate) fn stored_body(&self) -> Option<&StoredBody> {
+        self.0.stored_body.as_deref()
     }
 
     /// Whether `record` is this very message, and not a batch that contains it or an earlier copy of it.

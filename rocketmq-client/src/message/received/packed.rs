@@ -38,6 +38,8 @@ pub(super) struct CompressedBody {
     pub(super) stored: Bytes,
     pub(super) sys_flag: i32,
     pub(super) max_bytes: usize,
+    /// Whether the unpacked message keeps `stored`.
+    pub(super) is_kept: bool,
 }
 
 pub(super) struct CompressedBatch {
@@ -83,9 +85,12 @@ impl PackedMessage {
         let body = match self.body {
             PackedBody::Plain => return Ok(self.header),
             PackedBody::Compressed(body) => match body.decompress() {
-                Ok(body) => Ok(body),
+                Ok(original) if body.is_kept => {
+                    return Ok(self.header.with_body(original).with_stored_body(body.stored, body.sys_flag));
+                }
+                Ok(original) => Ok(original),
                 Err(error) => {
-                    let header = self.header.with_unreadable_body(body.stored, body.sys_flag);
+                    let header = self.header.with_stored_body(body.stored, body.sys_flag);
                     return Err(CorruptMessage::of(header, error.into()));
                 }
             },

@@ -47,7 +47,7 @@ impl QueueTask {
             // Let runnable callers add their messages first.
             yield_now().await;
             let Some(batch) = self.producer.batcher.first_of(&self.queue) else { break };
-            // This runs once, unless the batch is too large for the broker and has to be sent in parts.
+            // This runs once, unless the batch has to be sent in parts.
             while let Some(sending) = self.sender(&batch).take() {
                 self.send(sending).await;
             }
@@ -63,7 +63,7 @@ impl QueueTask {
             return self.send_one_key(sending).await;
         }
         if !self.producer.batcher.requires_key(&self.queue) {
-            let end = sending.request().await;
+            let end = request_head(&mut sending).await;
             if !self.may_split(&end) {
                 return sending.deliver_outcome(end);
             }
@@ -79,7 +79,7 @@ impl QueueTask {
     /// Sends one key's messages in one request. If the broker rejects it, sends them one by one until the
     /// first failure.
     async fn send_one_key(&self, mut sending: Sending<'_>) {
-        let end = sending.request().await;
+        let end = request_head(&mut sending).await;
         if !self.may_split(&end) {
             return sending.deliver_outcome(end);
         }
@@ -108,6 +108,17 @@ impl QueueTask {
 
     fn sender<'a>(&'a self, batch: &'a Batch) -> BatchSender<'a> {
         BatchSender { producer: &self.producer, batch, queue: Some(&self.queue), runtime: self.runtime }
+    }
+}
+
+/// Makes the request of `sending`. If it has to be divided, only the head is sent, and the rest returns to
+/// the batch, where a failure of the head pauses it like any later message.
+async fn request_head(sending: &mut Sending<'_>) -> BatchEnd {
+    loop {
+        let end = sending.request().await;
+        let Some(division) = &end.division else { return end };
+        let head = division.head_len(sending.entries.iter().map(|entry| &entry.message));
+        sending.sender.batch.put_back(sending.entries.split_off(head));
     }
 }
 

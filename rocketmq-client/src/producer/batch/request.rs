@@ -11,26 +11,23 @@ use rocketmq_transport::{RequestDeadline, Stage, StageClock};
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::sending::{BatchSender, Sending, keep_ids};
+use super::{
+    list,
+    sending::{BatchSender, Sending, keep_ids},
+};
 use crate::{
     producer::{
         outcome::{attempts::Attempts, error::SendError},
         policy::{options::SendOptions, plan::MIN_REMAINING},
-        send::{
-            execute::execute,
-            history::History,
-            retries::Retries,
-            spec::{MessageKind, SendSpec},
-        },
+        send::{history::History, retries::Retries, spec::SendSpec},
         state::batch::{BatchEnd, BatchEntry},
     },
-    protocol::produce::batch,
     runtime::{futures::boxed, time::until},
 };
 
 impl<'a> Sending<'a> {
     /// Sends the messages together, and fails those that expire meanwhile. Returns the result for the
-    /// remaining messages, which the caller delivers with `deliver_outcome`.
+    /// remaining messages, which the caller delivers with `deliver_outcome`, unless it asks for a division.
     pub(super) async fn request(&mut self) -> BatchEnd {
         let BatchSender { producer, batch, .. } = self.sender;
         let began = Instant::now();
@@ -40,13 +37,17 @@ impl<'a> Sending<'a> {
         let mut history = History::continued(&spec, StageClock::start(Stage::Route, began), attempts);
         let mut retries = Retries::new(spec.attempts);
         loop {
-            let span = self.entries[0].span();
-            let result = boxed(execute(&spec, &mut history, &mut retries)).instrument(span.clone()).await;
-            let result = history.finish(&spec, result);
-            let mut end = BatchEnd { keys: mem::take(&mut self.ids), began, result, left: None };
+            let request = list::request(&spec, &mut history, &mut retries, began);
+            let mut end = request.instrument(self.entries[0].span()).await;
+            end.keys = mem::take(&mut self.ids);
             let Err(error) = &end.result else { return end };
             keep_ids(&mut self.entries, &end.keys);
-            span.in_scope(|| self.lower_size_limit(error));
+            if end.division.is_some() {
+                if end.may_be_stored() {
+                    batch.mark_interrupted();
+                }
+                return end;
+            }
             if spec.deadline.remaining(history.tick()) > MIN_REMAINING {
                 // The request did not run out of time, so its failure applies to all messages.
                 return end;
@@ -77,29 +78,12 @@ impl<'a> Sending<'a> {
                 *id = **earlier;
             }
         }
-        let (kind, message) = match &self.entries[..] {
-            [only] => (MessageKind::Single, only.message.clone()),
-            several => (MessageKind::Batch, batch::encode(several.iter().map(|it| &it.message), &self.ids)),
-        };
         let deadline = Some(first_deadline(&self.entries));
         let options = SendOptions { deadline, queue: queue.cloned(), ..SendOptions::default() };
-        SendSpec {
-            kind,
-            message_id: self.ids[0],
-            in_progress: None,
-            ..SendSpec::new(producer, message, options)
-        }
-    }
-
-    /// Lowers the size limit if the batch was too large. `deliver_outcome` then returns the messages to their
-    /// batch, and the task resends them in parts of this size.
-    fn lower_size_limit(&self, error: &SendError) {
-        let producer = self.sender.producer;
-        if let Some(bytes) = error.smaller_batch()
-            && self.entries.len() > 1
-        {
-            producer.batcher.size_limit.lower(bytes, producer.member.group());
-        }
+        let spec = list::describe(producer, self.entries.iter().map(|it| &it.message), &self.ids, options);
+        // Each entry makes a shutdown wait for it.
+        SendSpec { is_ordered: queue.is_some(), in_progress: None, ..spec }
+            .starting_at(self.first_queue.as_ref())
     }
 
     /// Waits as long as a late response can arrive, and fails each message at its deadline. On return, `end`

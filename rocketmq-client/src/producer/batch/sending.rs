@@ -49,6 +49,8 @@ pub(super) struct Sending<'a> {
     pub(super) entries: Vec<BatchEntry>,
     /// The message ids, while a request is in flight.
     pub(super) ids: Vec<UniqueKey>,
+    /// The queue that the request tries first.
+    pub(super) first_queue: Option<MessageQueue>,
 }
 
 /// Whether `message` may share a request with other messages, regardless of its size.
@@ -101,7 +103,7 @@ impl<'a> BatchSender<'a> {
     }
 
     pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
-        Sending { sender: self, entries, ids: Vec::new() }
+        Sending { sender: self, entries, ids: Vec::new(), first_queue: None }
     }
 
     /// Finds a runtime to take over a dropped task, among the runtimes that submitted its messages.
@@ -254,7 +256,8 @@ impl Drop for Sending<'_> {
         if producer.settings.duplicates != Duplicates::Forbid && self.sender.next_runtime().is_some() {
             // The task's `Drop` respawns it on that runtime, where it resends the messages as after a lost
             // connection.
-            return self.sender.batch.put_back_interrupted(mem::take(&mut self.entries));
+            self.sender.batch.mark_interrupted();
+            return self.sender.batch.put_back(mem::take(&mut self.entries));
         }
         let errors =
             self.entries.iter().map(|it| interrupted(producer, it, SendErrorKind::Interrupted)).collect();

@@ -7,12 +7,14 @@
 //!    invalid.
 //! 2. A planned request is divided into parts if `before_send` has enlarged its messages, or if it exceeds
 //!    the brokers' size limit. That limit is learned from refusals and shared by the whole producer, so
-//!    concurrent sends can lower it at any time.
+//!    concurrent sends can lower it at any time. One message may also have to go first (`policy/division.rs`).
 
 use std::{borrow::Cow, ops::Range};
 
+use rocketmq_transport::RequestDeadline;
 use tracing::Instrument;
 
+use super::list::ListSender;
 use crate::{
     message::{Message, MessageError},
     producer::{
@@ -89,7 +91,9 @@ impl Producer {
     ///
     /// Each request contains as many messages as fit, in order, and selects its own queue. A failed request
     /// does not stop the later ones. If a broker refuses a request as too large, it is split and resent, and
-    /// only the parts appear in the result.
+    /// only the parts appear in the result. One message goes alone to probe a broker that has not replicated
+    /// or flushed, and so does the first message without [keys](Message::with_keys) for each broker, which a
+    /// compacted topic refuses.
     ///
     /// All messages must have the same sharding key or none, unless `options` sets the queue.
     ///
@@ -145,55 +149,62 @@ async fn send_batches(
     };
     let mut sent = Vec::with_capacity(requests.len());
     for range in requests {
-        let original = &messages[range.clone()];
-        // Run `before_send` once, however often the messages are resent. All parts share the span, but each
-        // reports its own metrics and traces.
-        let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
-        // The plan did not allow for what `before_send` adds or for the brokers' size limit, so the request
-        // may need several parts. `start` is the first message without an outcome.
-        let mut start = 0;
-        let mut max_bytes = limits.max_bytes.min(max_size);
-        while start < original.len() {
-            max_bytes = max_bytes.min(producer.batcher.size_limit.get());
-            let part = start..start + count_fitting(&prepared[start..], max_bytes);
-            let observed = ObservedSend::in_span(producer, &original[part.clone()], span.clone());
-            let delivered = deliver_batch(producer, &prepared[part.clone()], options.clone());
-            let result = delivered.instrument(span.clone()).await;
-            if part.len() > 1
-                && let Err(error) = &result
-                && let Some(smaller) = error.smaller_batch()
-            {
-                // The broker refused the part as too large and stored nothing. Resend from the same `start`
-                // without reporting a failure. The limit shrinks each time, so the loop terminates.
-                max_bytes = smaller;
-                span.in_scope(|| producer.batcher.size_limit.lower(smaller, producer.member.group()));
-                continue;
-            }
-            report(observed, &result);
-            sent.push(SentBatch { messages: range.start + part.start..range.start + part.end, result });
-            start = part.end;
-        }
+        let first = range.start;
+        let mut add = |part: Range<usize>, result| {
+            sent.push(SentBatch { messages: first + part.start..first + part.end, result });
+        };
+        send_planned(producer, &messages[range], limits.max_bytes.min(max_size), &options, &mut add).await;
     }
     Ok(sent)
 }
 
-const fn queue_by(options: &SendOptions) -> QueueBy {
-    if options.queue.is_some() { QueueBy::Caller } else { QueueBy::Key }
+/// Sends the messages of one planned request, and calls `add` with the outcome of each part.
+async fn send_planned(
+    producer: &ProducerState,
+    original: &[Message],
+    max_bytes: usize,
+    options: &SendOptions,
+    mut add: impl FnMut(Range<usize>, Result<BatchReceipt, SendError>),
+) {
+    // Run `before_send` once, however often the messages are resent. All parts share the span, but each
+    // reports its own metrics and traces.
+    let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
+    let mut finish = |part: Range<usize>, result| {
+        report(ObservedSend::in_span(producer, &original[part.clone()], span.clone()), &result);
+        add(part, result);
+    };
+    let max_size = producer.settings.max_message_size;
+    let check = |(index, message)| batch::check(&prepared[0], index, message, max_size, queue_by(options));
+    if let Err(error) = prepared.iter().enumerate().try_for_each(check) {
+        return finish(
+            0..original.len(),
+            Err(invalid_batch_error(producer, &prepared, options.clone(), error)),
+        );
+    }
+    let prepared = Vec::from_iter(prepared.iter());
+    let mut sender = ListSender::new(producer, options.clone());
+    let mut start = 0;
+    while start < original.len() {
+        let (mut end, held_back) = sender.send(&prepared[start..], max_bytes).instrument(span.clone()).await;
+        let mut part = start..start + end.keys.len();
+        // After a failed head, a long list must not go message by message, each with a timeout of its own.
+        if held_back > 0 && end.may_be_stored() {
+            sender
+                .options
+                .deadline
+                .get_or_insert(RequestDeadline::from(end.began, producer.settings.timeout));
+        } else if held_back > 0 && end.result.is_err() {
+            // The whole request would have failed in the same way.
+            part.end += held_back;
+            end.result = end.result.map_err(SendError::into_batch);
+        }
+        start = part.end;
+        finish(part, end.result.map(|receipt| BatchReceipt { receipt, keys: end.keys }));
+    }
 }
 
-/// Counts the leading `messages` that fit into `max_bytes`. Returns at least 1, so that an oversized message
-/// is sent alone.
-fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
-    let mut bytes = 0;
-    let mut count = 0;
-    for message in messages {
-        bytes += batch::size_bound(message);
-        if bytes > max_bytes {
-            break;
-        }
-        count += 1;
-    }
-    count.max(1)
+const fn queue_by(options: &SendOptions) -> QueueBy {
+    if options.queue.is_some() { QueueBy::Caller } else { QueueBy::Key }
 }
 
 /// Validates `messages` and returns the index range of each request. Reserves `added_bytes` per message for
@@ -275,8 +286,7 @@ fn invalid_batch_error(
     History::new(&spec).error(&spec, SendErrorKind::InvalidMessage(error))
 }
 
-/// Encodes and sends one batch, with retries. Does not log a failure, since the caller may resend the
-/// messages in parts.
+/// Encodes and sends one batch, with retries. Does not log a failure.
 async fn deliver_batch(
     producer: &ProducerState,
     messages: &[Message],

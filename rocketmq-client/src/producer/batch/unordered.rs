@@ -4,12 +4,14 @@
 //! [`BatchTask`].
 //!
 //! 1. The task waits for more messages, and for a [`BatchPermit`], which counts a topic's batches in flight.
-//! 2. The task sends the messages in one request, or in several if brokers have refused that size.
+//! 2. The task sends the messages in one request, or in several if brokers have refused that size, or if one
+//!    message has to go first (`policy/division.rs`).
 //! 3. If a request is rejected, its messages are sent one by one.
 //! 4. The task's `Drop` marks the batch as finished.
 
 use std::{iter, sync::Arc};
 
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     runtime::{self, Handle},
     task::yield_now,
@@ -20,15 +22,20 @@ use tracing::{Instrument, Span};
 use super::sending::{BatchSender, Sending};
 use crate::{
     producer::{
-        policy::plan,
+        outcome::error::SendError,
+        policy::{
+            division::{Division, DivisionCause},
+            plan::{self, Alternative},
+        },
         state::{
             ProducerState,
-            batch::{Batch, Origin},
+            batch::{Batch, BatchEnd, Origin},
             batcher::MAX_PERMIT_WAIT,
             in_flight::BatchPermit,
+            keyless::is_keyless,
         },
     },
-    runtime::futures::{boxed, join_all},
+    runtime::futures::boxed,
 };
 
 /// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else
@@ -77,32 +84,75 @@ impl BatchTask {
             Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
         };
         // There is one part, unless brokers have refused the size of the batch. A part that is too large
-        // returns its messages to the batch, and the next round takes them in smaller parts.
+        // returns its messages to the batch, from which they are taken again in smaller parts.
+        let mut requests = FuturesUnordered::new();
         loop {
-            let parts = Vec::from_iter(iter::from_fn(|| self.sender().take()));
-            if parts.is_empty() {
-                return;
-            }
-            join_all(parts.into_iter().map(|part| self.send(part))).await;
+            requests.extend(iter::from_fn(|| self.sender().take()).map(|part| boxed(self.send(part))));
+            let Some(parts) = requests.next().await else { return };
+            requests.extend(parts.into_iter().map(|part| boxed(self.send(part))));
         }
     }
 
-    /// Sends messages in one request. If that request is rejected, each message gets a request of its own.
-    async fn send(&self, mut sending: Sending<'_>) {
+    /// Sends messages in one request. Returns those that need further requests, to be made at the same time.
+    async fn send<'a>(&'a self, mut sending: Sending<'a>) -> Vec<Sending<'a>> {
         let mut end = sending.request().await;
+        if let Some(division) = end.division.take() {
+            return boxed(self.divide(sending, *division, end)).await;
+        }
         // A broker rejects a whole batch for one bad message. A single message has been tried alone already.
         if end.keys.len() == 1 || !end.is_rejected() {
-            return sending.deliver_outcome(end);
+            sending.deliver_outcome(end);
+            return Vec::new();
         }
+        self.separate(sending, end)
+    }
+
+    /// Gives each message a request of its own after the rejection in `end`.
+    fn separate<'a>(&'a self, mut sending: Sending<'a>, mut end: BatchEnd) -> Vec<Sending<'a>> {
         let now = Instant::now();
         // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn
         // messages, and those with too little time left, fail with the shared request's error.
         sending.fail_except(&mut end, |entry| {
             self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
         });
-        let singles =
-            Vec::from_iter(sending.entries.drain(..).map(|entry| self.sender().sending(vec![entry])));
-        join_all(singles.into_iter().map(send_alone)).await;
+        sending.entries.drain(..).map(|entry| self.sender().sending(vec![entry])).collect()
+    }
+
+    /// Takes one message out of `rest` as its head. Returns what is still to be sent.
+    async fn divide<'a>(
+        &'a self,
+        mut rest: Sending<'a>,
+        division: Division,
+        mut end: BatchEnd,
+    ) -> Vec<Sending<'a>> {
+        let Division { cause, queue, alternative } = division;
+        let keyless = || rest.entries.iter().position(|entry| is_keyless(&entry.message));
+        let index = (cause == DivisionCause::Keyless).then(keyless).flatten().unwrap_or(0);
+        let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
+        end.keys.remove(index);
+        (head.first_queue, rest.first_queue) = (Some(queue), None);
+        if cause == DivisionCause::Probe && alternative == Alternative::Available {
+            // A probe can be slow, and the other broker can take the rest meanwhile.
+            return vec![head, rest];
+        }
+        let deadline = head.entries[0].deadline;
+        let head_end = head.request().await;
+        end.result = head_end.result.clone().map_err(SendError::into_batch);
+        head.deliver_outcome(head_end);
+        let now = Instant::now();
+        match &end.result {
+            // The rest follows its head, since the picked broker may store nothing at all.
+            Ok(receipt) => rest.first_queue = Some(receipt.queue().clone()),
+            Err(_) if end.is_rejected() => return self.separate(rest, end),
+            // The error is not true of the rest.
+            Err(_) if end.may_be_stored() => {}
+            // The whole batch would have failed in the same way, except for messages that outlive the head.
+            Err(_) => rest.fail_except(&mut end, |entry| {
+                deadline.remaining(now) <= plan::MIN_REMAINING
+                    && entry.deadline.remaining(now) > plan::MIN_REMAINING
+            }),
+        }
+        if rest.entries.is_empty() { Vec::new() } else { vec![rest] }
     }
 
     /// Waits until the batch is full, or its delay has passed and it has a permit.
@@ -150,9 +200,4 @@ impl Drop for BatchTask {
         }
         self.sender().finish();
     }
-}
-
-async fn send_alone(mut sending: Sending<'_>) {
-    let end = boxed(sending.request()).await;
-    sending.deliver_outcome(end);
 }

@@ -74,6 +74,12 @@ impl SendError {
         }))
     }
 
+    /// Turns the error of one message into that of the batch which was held back behind it.
+    pub(crate) fn into_batch(mut self) -> Self {
+        Arc::make_mut(&mut self.0).is_batch = true;
+        self
+    }
+
     /// Returns a copy whose clock includes the wait for a late response until `now`.
     pub(crate) fn extended_to(&self, now: Instant) -> Self {
         let mut report = SendReport::clone(&self.0);

@@ -25,7 +25,7 @@ use crate::{
     core::{health::Health, registration::Purpose},
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
-        policy::{overdue::review_interval, plan::Alternative, retry::Decision},
+        policy::{division::Division, overdue::review_interval, plan::Alternative, retry::Decision},
         state::{ProducerState, permits::SendPermit},
     },
     runtime::futures::boxed,
@@ -37,7 +37,8 @@ pub(crate) async fn confirmed(spec: &SendSpec<'_>, history: &mut History) -> Res
     history.finish(spec, result).inspect_err(|error| spec.producer.log_failure(error, 1))
 }
 
-/// Makes attempts until one succeeds or no retry is allowed. Returns `Ok(None)` for a one-way message.
+/// Makes attempts until one succeeds or no retry is allowed. Returns `Ok(None)` for a one-way message. After
+/// an error, the caller of a divisible batch has to check [`Retries::take_division`].
 ///
 /// The waits that a healthy send does not need are boxed, so that they do not enlarge its future.
 pub(crate) async fn execute(
@@ -125,7 +126,8 @@ impl<'s> Execution<'s> {
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
         if let Some(compressor) = compressor
-            && !matches!(kind, MessageKind::Batch | MessageKind::ZlibCopy)
+            && *kind != MessageKind::Batch
+            && self.spec.compressed.is_none()
             && compressor.accepts(message)
         {
             boxed(self.payload.compress(self.spec, compressor, self.history)).await?;
@@ -175,6 +177,14 @@ impl<'s> Execution<'s> {
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
+            if let Some(cause) = spec.division_cause(latency, history.now()) {
+                // A batch that is in flight cannot be divided, so it is not hedged to this broker.
+                if rival.is_none() {
+                    let queue = routing.route().brokers()[pick.index].queue(pick.queue_id);
+                    retries.divide(Division { cause, queue, alternative: pick.alternative });
+                }
+                return Err(history.last_failure());
+            }
             let is_probe = latency.durability.is_lacking() && spec.needs_durability();
             if is_probe && !latency.durability.begin_probe(history.now()) {
                 if rival.is_some() {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use rocketmq_transport::Stage;
-use tokio::sync::SemaphorePermit;
+use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
 
 use super::{
     history::History,
@@ -19,8 +19,11 @@ use super::{
     wait_queues::wait_for_permit,
 };
 use crate::{
+    cluster::brokers::latency::BrokerLatency,
     producer::{
-        outcome::error_kind::SendErrorKind, policy::select::TriedBrokers, state::permits::SendPermit,
+        outcome::error_kind::SendErrorKind,
+        policy::{plan::Alternative, select::TriedBrokers},
+        state::permits::SendPermit,
     },
     runtime::time::until,
 };
@@ -53,22 +56,35 @@ impl<'s> Parking<'_, 's> {
         }
     }
 
-    /// Waits until a broker that the send may use has recovered, or is due for a probe.
+    /// Waits until a broker that the send may use has recovered, or is due for a probe. Fails as soon as all
+    /// of them have lacked durability for longer than the send's timeout.
     pub(super) async fn until_durable(mut self, tried: &TriedBrokers) -> Result<(), SendErrorKind> {
         let spec = self.spec;
         let waits_for_outage = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
+        let timeout = spec.deadline.budget();
         let room = self.park();
         self.history.enter_pause();
         while let Some(pick) = self.routing.pick(tried, None, self.history.now())
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
             && let Some(status) = latency.durability.obstacle(self.history.now())
         {
-            // Until a probe in flight has ended, nobody knows whether there still is an outage.
+            let is_hopeless = |latency: &Arc<BrokerLatency>| {
+                latency.durability.outage(timeout, self.history.now()).is_some()
+            };
+            let are_all_hopeless = match pick.alternative {
+                Alternative::Available => self.routing.latencies().iter().all(is_hopeless),
+                Alternative::Unavailable => is_hopeless(&latency),
+            };
+            // Until a probe in flight has ended, nobody knows whether a short outage still lasts.
             let may_wait = room.is_some()
+                && !are_all_hopeless
                 && (waits_for_outage || !latency.durability.is_between_probes(self.history.now()));
             if may_wait {
                 let changed = latency.durability.changed(self.history.now());
                 self.history.wait(spec, until(spec.deadline.at(), changed)).await?;
+            } else {
+                // A caller that retries at once must leave its thread to the probe.
+                consume_budget().await;
             }
             if !may_wait || !spec.may_continue(self.history.now()) {
                 return Err(match self.history.attempts() {

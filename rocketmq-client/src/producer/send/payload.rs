@@ -72,10 +72,10 @@ impl Payload {
         if cached.is_none() {
             validate::topic(&namespace.qualify(message.topic())).map_err(SendErrorKind::InvalidMessage)?;
         }
-        if let Err(error) = message.check_content(producer.settings.max_message_size)
-            && !matches!(spec.kind, MessageKind::Copy | MessageKind::ZlibCopy)
-        {
-            return Err(SendErrorKind::InvalidMessage(error));
+        if !spec.is_checked {
+            message
+                .check_content(producer.settings.max_message_size)
+                .map_err(SendErrorKind::InvalidMessage)?;
         }
         if let Some(queue) = spec.queue.as_ref().filter(|queue| queue.topic() != message.topic()) {
             return Err(SendErrorKind::NoSuchQueue(queue.clone()));
@@ -101,7 +101,8 @@ impl Payload {
             properties = Some(batch::header_properties(encoded, message_id));
         }
         let born_timestamp = unix_millis();
-        Ok(Self { properties, plain_properties, born_timestamp, compressed: None, retained })
+        let compressed = spec.compressed.map(|format| Box::new((message.body().clone(), format)));
+        Ok(Self { properties, plain_properties, born_timestamp, compressed, retained })
     }
 
     /// Whether the body counts towards the client's limit.
@@ -171,11 +172,7 @@ impl Payload {
     #[inline(always)]
     pub(super) fn header<'a>(&'a self, spec: &'a SendSpec<'_>, queue: &'a MessageQueue) -> SendRequest<'a> {
         let namespace = spec.producer.client.routes.namespace();
-        let of_kind = match spec.kind {
-            MessageKind::Half => SendRequest::HALF_MESSAGE,
-            MessageKind::ZlibCopy => CompressionFormat::Zlib.sys_flag(),
-            _ => 0,
-        };
+        let of_kind = if spec.kind == MessageKind::Half { SendRequest::HALF_MESSAGE } else { 0 };
         SendRequest {
             group: namespace.qualify(spec.producer.member.group()),
             topic: namespace.qualify(spec.message.topic()),

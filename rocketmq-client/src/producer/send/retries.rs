@@ -46,6 +46,7 @@ use crate::producer::{
     outcome::error_kind::SendErrorKind,
     policy::{
         budget::AttemptBudget,
+        division::Division,
         plan::{self, MIN_REMAINING},
         retry::{self, Decision, RetryAfter, WhenUnreachable, is_misdirected, max_pause},
         select::{Pick, TriedBrokers},
@@ -67,6 +68,8 @@ pub(crate) struct Retries {
     resend_with_adapted_key: OneChance,
     /// The request for which a backoff is adjusted, so that it still fits before the deadline.
     request_before_deadline: OneChance,
+    /// Set if the send has ended so that its batch is retried in parts.
+    division: Option<Box<Division>>,
 }
 
 /// An exception that a send gets only once, because repeating it could loop.
@@ -104,6 +107,7 @@ impl Retries {
             resend_after_go_away: OneChance::Unused,
             resend_with_adapted_key: OneChance::Unused,
             request_before_deadline: OneChance::Unused,
+            division: None,
         }
     }
 
@@ -180,6 +184,16 @@ impl Retries {
             }));
         }
         Some(decision)
+    }
+
+    #[cold]
+    pub(super) fn divide(&mut self, division: Division) {
+        self.division = Some(Box::new(division));
+    }
+
+    /// If this is set, the send's error only tells whether an earlier attempt may have stored the batch.
+    pub(crate) const fn take_division(&mut self) -> Option<Box<Division>> {
+        self.division.take()
     }
 
     /// Prepares to retry the newer messages of a batch that timed out, and returns whether attempts are left.

@@ -92,7 +92,7 @@ impl<'s> Routing<'s> {
         };
         let turn = match (&queue, &spec.first_broker) {
             (Some(_), _) => 0,
-            (None, Some(broker)) => route.turn_of(broker),
+            (None, Some(broker)) => turn_at(&route, broker, spec.first_queue_id),
             (None, None) => route.take_turn(),
         };
         Ok(Self { spec, route, listed: None, queue, turn, is_suspect: false })
@@ -218,8 +218,9 @@ impl<'s> Routing<'s> {
                 && (health.of(index) != Health::Unreachable || rival.health == Health::Unreachable)
         };
         if spec.needs_durability() && !spec.may_repeat() {
-            // A failed probe would fail this send, so any other broker that accepts messages is better.
-            let is_durable = |index: usize| !latencies[index].durability.is_lacking() && is_candidate(index);
+            // A failed probe would fail this send, so another broker that accepts messages is usually better.
+            let is_durable =
+                |index: usize| !self.is_probe_too_risky(&latencies[index], now) && is_candidate(index);
             let durable = tried.pick_among(route, *turn, &health, is_durable);
             if durable.as_ref().is_some_and(|pick| pick.health < Health::Degraded && pick.ready_at.is_none())
             {
@@ -229,6 +230,24 @@ impl<'s> Routing<'s> {
         let best = tried.pick_among(route, *turn, &health, is_candidate);
         // If no broker stores messages durably, the send has to wait for one.
         if rival.is_none() { best.or(Some(pick)) } else { best }
+    }
+
+    /// Whether the broker lacks durability, and a send that cannot be retried should not probe it.
+    #[cold]
+    fn is_probe_too_risky(&self, latency: &BrokerLatency, now: Instant) -> bool {
+        if !latency.durability.is_lacking() {
+            return false;
+        }
+        let (routes, topic) = (&self.spec.producer.client.routes, self.spec.message.shared_topic());
+        let listed = routes.cached_whole(topic).and_then(|route| {
+            let broker = route.broker_datas.iter().find(|it| *it.broker_name == *latency.broker.name)?;
+            Some(broker.broker_addrs.len())
+        });
+        if listed.is_some_and(|nodes| latency.durability.record_listed(nodes, now)) {
+            // A replica may be back before the next regular lookup shows that it has left.
+            routes.request_refresh(topic);
+        }
+        !latency.durability.is_worth_a_failure(now)
     }
 
     /// The latencies of the route's brokers for this kind of message.
@@ -312,4 +331,11 @@ impl<'s> Routing<'s> {
     const fn stale(&self) -> StaleRoute<'_> {
         StaleRoute { topic: self.spec.message.shared_topic(), route: &self.route, queue: self.queue.as_ref() }
     }
+}
+
+/// The turn that selects queue `id` at `broker`, or else that broker's first queue.
+fn turn_at(route: &PublishRoute, broker: &str, id: u32) -> u64 {
+    let first = route.turn_of(broker);
+    let turn = first + u64::from(id);
+    if route.at(turn).0 == route.at(first).0 { turn } else { first }
 }

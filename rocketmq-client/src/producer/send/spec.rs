@@ -7,10 +7,11 @@ use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::{
-    cluster::brokers::{response_time::ResponseTime, send_window::HEADER_BYTES},
-    message::{Message, UniqueKey, queue::MessageQueue},
+    cluster::brokers::{latency::BrokerLatency, response_time::ResponseTime, send_window::HEADER_BYTES},
+    message::{Message, UniqueKey, compression::CompressionFormat, queue::MessageQueue},
     producer::{
         policy::{
+            division::DivisionCause,
             load_shedding,
             options::SendOptions,
             plan,
@@ -27,10 +28,19 @@ pub(crate) struct SendSpec<'p> {
     pub(crate) message: Message,
     pub(crate) message_id: UniqueKey,
     pub(crate) kind: MessageKind,
+    pub(crate) divisibility: Divisibility,
+    /// Whether the caller answers for the message's content, so that the producer's limits do not apply.
+    pub(crate) is_checked: bool,
+    /// The format, if the body, or each body of a batch, is compressed already.
+    pub(crate) compressed: Option<CompressionFormat>,
+    /// Whether later messages of the queue wait for this send, and must not overtake it.
+    pub(crate) is_ordered: bool,
     /// The queue that the caller has chosen.
     pub(crate) queue: Option<MessageQueue>,
     /// The name of the broker to try first. `None` means round-robin.
     pub(crate) first_broker: Option<Arc<str>>,
+    /// The queue to try at `first_broker`.
+    pub(crate) first_queue_id: u32,
     pub(crate) began: Instant,
     pub(crate) deadline: RequestDeadline,
     pub(crate) duplicates: Duplicates,
@@ -57,12 +67,16 @@ pub(crate) enum MessageKind {
     Request,
     /// The broker forwards the message to the requester's client.
     Reply,
-    /// A broker has stored the message before, so only the target's limits apply to it.
-    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only rmq makes copies"))]
-    Copy,
-    /// A `Copy` whose body is already compressed with zlib.
-    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only rmq makes copies"))]
-    ZlibCopy,
+}
+
+/// Whether the caller can send the messages of a request in several, as `policy/division.rs` describes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Divisibility {
+    /// One message, or a batch for which the application was promised one request.
+    Whole,
+    Divisible,
+    /// A divisible batch in which some message has no keys.
+    WithKeyless,
 }
 
 impl<'p> SendSpec<'p> {
@@ -80,8 +94,13 @@ impl<'p> SendSpec<'p> {
             message,
             message_id: producer.keys.next(began),
             kind: MessageKind::Single,
+            divisibility: Divisibility::Whole,
+            is_checked: false,
+            compressed: None,
+            is_ordered: false,
             queue: options.queue,
             first_broker: None,
+            first_queue_id: 0,
             began,
             deadline: options.deadline.unwrap_or_else(|| RequestDeadline::from(began, settings.timeout)),
             duplicates: options.duplicates.unwrap_or(settings.duplicates),
@@ -93,28 +112,43 @@ impl<'p> SendSpec<'p> {
         }
     }
 
+    /// Makes a send that is not bound to a queue try `queue` first, if that is given.
+    pub(crate) fn starting_at(mut self, queue: Option<&MessageQueue>) -> Self {
+        if let Some(queue) = queue {
+            (self.first_broker, self.first_queue_id) = (Some(Arc::clone(queue.shared_broker())), queue.id());
+        }
+        self
+    }
+
     /// Whether a shutdown prevents the send from starting. Messages that the batcher has accepted are still
     /// sent.
     pub(super) fn is_shut_out(&self) -> bool {
         self.producer.member.is_closed() && self.in_progress.is_some()
     }
 
-    /// Whether this sends submitted messages with keys, so that its queue's later messages wait for it.
     pub(super) const fn is_ordered(&self) -> bool {
-        self.in_progress.is_none() && self.queue.is_some()
+        self.is_ordered
     }
 
     /// Whether the send fails unless the broker has flushed and replicated the message as configured. A
     /// request is confirmed by its reply, and a reply has been delivered before it is stored.
     pub(super) const fn needs_durability(&self) -> bool {
-        matches!(
-            self.kind,
-            MessageKind::Single
-                | MessageKind::Batch
-                | MessageKind::Half
-                | MessageKind::Copy
-                | MessageKind::ZlibCopy
-        ) && !self.producer.settings.accepts_not_durable
+        matches!(self.kind, MessageKind::Single | MessageKind::Batch | MessageKind::Half)
+            && !self.producer.settings.accepts_not_durable
+    }
+
+    /// Why the batch may not go as a whole to the broker of `latency` at `now`.
+    #[inline]
+    pub(super) fn division_cause(&self, latency: &BrokerLatency, now: Instant) -> Option<DivisionCause> {
+        if self.divisibility == Divisibility::Whole {
+            return None;
+        }
+        if latency.durability.is_lacking() && self.needs_durability() {
+            // Until a probe is due, the batch waits as a whole.
+            return latency.durability.obstacle(now).is_none().then_some(DivisionCause::Probe);
+        }
+        let is_accepted = || self.producer.keyless.is_accepted(self.message.topic(), &latency.broker.name);
+        (self.divisibility == Divisibility::WithKeyless && !is_accepted()).then_some(DivisionCause::Keyless)
     }
 
     /// Whether the settings allow another attempt after one that has stored a copy.

@@ -28,7 +28,10 @@ use tracing::Span;
 use super::in_flight::{BatchPermit, BatchesInFlight};
 use crate::{
     message::{Message, UniqueKey},
-    producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+    producer::{
+        outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+        policy::division::Division,
+    },
     protocol::{produce::batch, status::StatusClass},
     runtime::sync::Mutex,
 };
@@ -75,7 +78,7 @@ struct Gathered {
     /// The runtimes that submitted messages and can take over the task. A runtime is removed when it drops
     /// the task.
     runtimes: Vec<Handle>,
-    /// Whether the task was dropped with a request in flight.
+    /// Whether a request was dropped in flight, or was divided after an attempt with an unknown outcome.
     was_interrupted: bool,
 }
 
@@ -118,6 +121,8 @@ pub(crate) struct BatchEnd {
     pub(crate) keys: Vec<UniqueKey>,
     pub(crate) began: Instant,
     pub(crate) result: Result<SendReceipt, SendError>,
+    /// Set if the messages have not failed, but have to be sent in parts.
+    pub(crate) division: Option<Box<Division>>,
     /// The position in the request of each remaining message. `None` until some messages are failed ahead of
     /// the others.
     pub(crate) left: Option<Vec<usize>>,
@@ -200,8 +205,13 @@ impl BatchEnd {
         receipt.attempts().iter().any(|attempt| attempt.certainty() == Some(Certainty::Refused))
     }
 
-    /// Whether a broker refused a request with several messages as too large. `Sending::request` has then
-    /// already lowered the producer's size limit.
+    /// Whether the request has failed with an unknown outcome.
+    pub(crate) fn may_be_stored(&self) -> bool {
+        self.result.as_ref().is_err_and(|error| error.certainty() == Certainty::Unknown)
+    }
+
+    /// Whether a broker refused a request with several messages as too large. The producer's size limit has
+    /// then already been lowered.
     pub(crate) fn is_too_large(&self) -> bool {
         self.keys.len() > 1 && self.result.as_ref().is_err_and(|error| error.smaller_batch().is_some())
     }
@@ -357,13 +367,12 @@ impl Batch {
         runtimes.first().cloned()
     }
 
-    /// Puts back messages whose request was dropped in flight.
-    pub(crate) fn put_back_interrupted(&self, entries: Vec<BatchEntry>) {
+    /// Records that the messages that have an id may be stored already, whatever their next request brings.
+    pub(crate) fn mark_interrupted(&self) {
         self.gathered.lock().was_interrupted = true;
-        self.put_back(entries);
     }
 
-    /// Whether a broker may have stored `entry` through a request that was dropped in flight.
+    /// Whether a broker may have stored `entry` through an earlier request.
     pub(crate) fn was_interrupted(&self, entry: &BatchEntry) -> bool {
         entry.id.is_some() && self.gathered.lock().was_interrupted
     }

@@ -45,7 +45,7 @@ impl EncodedBatch {
 /// Encodes one or more valid messages of a topic, with the unique `keys`.
 ///
 /// The batch has a sharding key only if all messages share it, because 4.x brokers append it to each message,
-/// where it replaces the message's own.
+/// where it replaces the message's own. The same holds for the transfer flag, which a proxy looks for there.
 pub(crate) fn encode<'m>(
     mut messages: impl Iterator<Item = &'m Message> + Clone,
     keys: &[UniqueKey],
@@ -57,10 +57,12 @@ pub(crate) fn encode<'m>(
     }
     let first = messages.next().expect("a batch has a message");
     let mut batch = Message::new(first.shared_topic().clone(), body.freeze());
-    if let Some(key) = first.sharding_key()
-        && messages.all(|other| other.sharding_key() == Some(key))
-    {
-        batch.put_property(properties::SHARDING_KEY.into(), key.into());
+    for name in [properties::SHARDING_KEY, properties::TRANSFER_FLAG] {
+        if let Some(value) = first.property(name)
+            && messages.clone().all(|other| other.property(name) == Some(value))
+        {
+            batch.put_property(name.into(), value.into());
+        }
     }
     batch
 }

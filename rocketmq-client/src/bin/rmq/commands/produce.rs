@@ -52,6 +52,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         None if args.raw => LineFormat::Raw,
         None => LineFormat::Unspecified,
     };
+    let max_line_bytes = format.max_bytes();
     let input = Input::open(args.content, format, args.count)?.paced(args.sending.period);
     let interrupt = signals::interrupts()?;
     let snapshots = SnapshotSignal::listen()?;
@@ -60,10 +61,13 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         false => None,
     };
     let client = settings.client(embedded.as_ref())?;
-    let producer = settings.producer(&client)?;
+    let producer = settings.producer(&client, settings.compression)?;
     producer.start().await.map_err(|error| CommandError::failed(ErrorChain::new(&error)))?;
+    let restore_compression = settings.compression.unwrap_or_default();
     let worker = Worker {
         producer: producer.clone(),
+        restore_compression,
+        restore_producer: settings.producer(&client, Some(restore_compression))?,
         sender: OrderedSender::new(producer.clone(), Arc::clone(&settings.pattern.topic)),
         pattern: settings.pattern,
         options: settings.options,
@@ -74,6 +78,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         keep_queue: args.keep_queue.then(Once::new),
         report: ReportBuffer::new(args.output, settings.mode),
         input,
+        max_line_bytes,
         room: Semaphore::new(worker::MAX_IN_FLIGHT_BYTES),
         gave_up: OnceLock::new(),
         stop: CancellationToken::new(),

@@ -132,6 +132,11 @@ fn warn_of_other_format(first: &[u8]) {
 }
 
 impl LineFormat {
+    /// The limit to report for a line that is too long. A line of JSON has more than a body.
+    pub(crate) const fn max_bytes(&self) -> u64 {
+        if matches!(self, Self::Json { .. }) { self.longest() } else { LONGEST }
+    }
+
     /// The maximum line length, which allows for the largest body in this encoding.
     const fn longest(&self) -> u64 {
         let encoded = match self {

@@ -94,7 +94,7 @@ fn a_small_record_does_not_take_all_memory() {
     let zeros = vec![0; 12 << 20];
     for sys_flag in [ZLIB, LZ4, ZSTD] {
         let bomb = response([&compressed(&zeros, sys_flag)]);
-        let limits = DecodeLimits { max_body_bytes: 1 << 20 };
+        let limits = DecodeLimits { max_body_bytes: 1 << 20, ..DecodeLimits::default() };
         let mut error = None;
         let memory = measure(|| error = decode(bomb, &"broker-a".into(), limits).find_map(Result::err));
         assert_eq!(error.expect("more than the limit").kind(), CorruptMessageKind::TooLarge);
@@ -110,7 +110,10 @@ fn a_body_of_several_frames_is_not_cut_after_the_first() {
         let second = compress(b"apples", sys_flag);
         let read = |parts: &[&[u8]], max_body_bytes| {
             let stored = response([&StoredRecord { sys_flag, ..record(0, parts.concat()) }]);
-            let message = decode(stored, &"b".into(), DecodeLimits { max_body_bytes }).next().unwrap();
+            let message =
+                decode(stored, &"b".into(), DecodeLimits { max_body_bytes, ..DecodeLimits::default() })
+                    .next()
+                    .unwrap();
             message.map(|message| message.body().clone()).map_err(|error| error.kind())
         };
         assert_eq!(read(&[&first, &second], 10).unwrap(), "two apples");

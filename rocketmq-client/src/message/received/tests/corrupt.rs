@@ -149,7 +149,7 @@ proptest! {
         records in prop::collection::vec(changed_record(), 1..4),
     ) {
         let body = Bytes::from(records.concat());
-        let limits = DecodeLimits { max_body_bytes: 1 << 20 };
+        let limits = DecodeLimits { max_body_bytes: 1 << 20, ..DecodeLimits::default() };
         // No message takes less than 22 bytes of a batch.
         let most = records.len() * limits.max_body_bytes / 22;
         let mut count = 0;

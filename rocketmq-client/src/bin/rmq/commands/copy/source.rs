@@ -10,7 +10,9 @@ use std::{
 };
 
 use indicatif::ProgressBar;
-use rocketmq_client::{CorruptMessage, MessageQueue, OffsetError, PullConsumer, PulledMessage};
+use rocketmq_client::{
+    CorruptMessage, MessageQueue, OffsetError, PullConsumer, PulledMessage, cli_bridge::keep_stored_bodies,
+};
 use rocketmq_transport::{ErrorChain, Excerpt};
 use tokio::time::{Instant, timeout};
 
@@ -69,7 +71,9 @@ impl<'a> Source<'a> {
             .max_body_bytes(MAX_BODY_BYTES)
             .on_unreadable(move |error| drop(first_unreadable.set(error.clone())));
         let builder = if args.follow { builder } else { builder.queues(topic.queues.clone()) };
-        let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
+        let consumer = keep_stored_bodies(builder)
+            .build()
+            .map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
         consumer.start().await.map_err(|error| cluster.failed(error))?;
         let remainder = |(queue, end)| (queue, Remainder { end, committed: 0, is_read: false });
         Ok(Self {

@@ -138,7 +138,7 @@ impl<'a> Target<'a> {
         let certain_queue = message.priority().is_none().then_some(&queue);
         let sync = syncs.place((original.queue(), original.queue_offset()), certain_queue);
         copies::set_origin(&mut message, Origin { sync, ..Origin::of(source, original) }.to_string());
-        Ok(PlacedMessage { message, queue, is_copy: true })
+        Ok(PlacedMessage::copy(message, queue, original.message()))
     }
 }
 

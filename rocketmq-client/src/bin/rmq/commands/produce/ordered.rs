@@ -1,7 +1,7 @@
 //! The only worker of a run whose input can have an order: a sharding key, a queue, or lines of JSON.
 //!
-//! It collects consecutive messages that have a queue, and sends them in batches. It stops at the first
-//! failure of such a message, since the later ones must not overtake it.
+//! It collects consecutive messages, and sends them in batches. It stops at the first failure of a message
+//! that has an order, since the later ones must not overtake it.
 
 use std::{
     io,
@@ -16,15 +16,16 @@ use rocketmq_client::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{report::event::SendEvent, worker::Worker};
+use super::worker::Worker;
 use crate::input::{bodies::Position, json::InputMessage, lines::InputLine};
 
 /// The state of the worker.
 struct OrderedRun<'a> {
     worker: &'a Worker,
-    /// The messages that were read and are not sent yet, with their positions and their total size.
+    /// The messages that were read and are not sent yet, with their positions and the sizes of their bodies.
     messages: Vec<PlacedMessage>,
-    positions: Vec<Position>,
+    positions: Vec<(Position, usize)>,
+    /// Their total size, with their properties.
     bytes: usize,
     /// When they are sent, even if the input has no further line by then.
     deadline: Option<Instant>,
@@ -105,7 +106,7 @@ impl OrderedRun<'_> {
                 self.flush_before(position).await?;
                 // Nothing of the line was kept, so it may have had an order.
                 self.has_order = true;
-                worker.report.add(&SendEvent::too_long(position.seq, bytes, worker.budget), 0);
+                worker.report.add(&worker.too_long(position.seq, bytes), 0);
                 return Break(());
             }
         };
@@ -114,12 +115,22 @@ impl OrderedRun<'_> {
         let InputMessage { message, is_copy, .. } = input;
         match queue {
             Ok(Some(queue)) if worker.transaction.is_none() => {
-                self.push(position, PlacedMessage { message, queue, is_copy }).await
+                self.push(position, PlacedMessage::new(message, queue), is_copy).await
             }
+            Ok(None) if worker.transaction.is_none() => match worker.sender.place_anywhere(message).await {
+                Ok(placed) => self.push(position, placed, is_copy).await,
+                Err(error) => {
+                    // Without a route, nothing has been collected.
+                    worker.report_send(position.seq, 0, &Err(error));
+                    self.next_line = position.line + 1;
+                    worker.report.wait_for_room().await;
+                    Continue(())
+                }
+            },
             Ok(queue) => {
                 self.flush_before(position).await?;
                 let has_order = queue.is_some();
-                if !worker.send(position.seq, message, queue).await && has_order {
+                if !worker.send(position.seq, message, queue, is_copy).await && has_order {
                     return Break(());
                 }
                 self.next_line = position.line + 1;
@@ -134,12 +145,12 @@ impl OrderedRun<'_> {
         }
     }
 
-    async fn push(&mut self, position: Position, placed: PlacedMessage) -> ControlFlow<()> {
+    async fn push(&mut self, position: Position, placed: PlacedMessage, is_copy: bool) -> ControlFlow<()> {
         let input = &self.worker.input;
         let message = &placed.message;
         self.bytes += message.body().len() + message.properties().map(|(_, it)| it.len()).sum::<usize>();
-        self.messages.push(placed);
-        self.positions.push(position);
+        self.positions.push((position, message.body().len()));
+        self.messages.push(if is_copy { placed.restored(self.worker.restore_compression) } else { placed });
         if self.deadline.is_none() && input.can_stall() {
             self.deadline = Some(Instant::now() + LINGER);
         }
@@ -155,18 +166,19 @@ impl OrderedRun<'_> {
         Continue(())
     }
 
-    /// Sends the collected messages. Breaks unless all are stored.
+    /// Sends the collected messages. Breaks if one was not tried, or if one with an order is not stored.
     async fn flush(&mut self) -> ControlFlow<()> {
         let Self { worker, messages, positions, .. } = self;
-        let Some(last) = positions.last() else { return Continue(()) };
-        let stored = Mutex::new(vec![false; messages.len()]);
+        let Some((last, _)) = positions.last() else { return Continue(()) };
+        let done = Mutex::new(vec![false; messages.len()]);
         let ended = |index: usize, outcome: Result<_, _>| {
-            stored.lock()[index] = outcome.is_ok();
-            worker.report_send(positions[index].seq, messages[index].message.body().len(), &outcome);
+            done.lock()[index] = outcome.is_ok() || !messages[index].has_order();
+            let (position, bytes) = &positions[index];
+            worker.report_send(position.seq, *bytes, &outcome);
         };
         worker.sender.send(messages, &worker.stop, ended).await;
-        let missing = stored.into_inner().iter().position(|is_stored| !is_stored);
-        self.next_line = missing.map_or(last.line + 1, |index| positions[index].line);
+        let missing = done.into_inner().iter().position(|is_done| !is_done);
+        self.next_line = missing.map_or(last.line + 1, |index| positions[index].0.line);
         messages.clear();
         positions.clear();
         (self.bytes, self.deadline) = (0, None);

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_client::{
-    AutoBatch, Client, ClientBuilder, CompressionFormat, Delay, Duplicates, EmbeddedBroker, Message,
-    MessageError, MessageQueue, Producer, QueueSelector, SendOptions, WhenUnreachable,
+    AutoBatch, Client, ClientBuilder, Compression, CompressionFormat, Delay, Duplicates, EmbeddedBroker,
+    Message, MessageError, MessageQueue, Producer, QueueSelector, SendOptions, WhenUnreachable,
 };
 use rocketmq_transport::{ErrorChain, HeaderEncoding};
 
@@ -32,7 +32,7 @@ pub(super) struct ProduceSettings {
     accepts_not_durable: bool,
     start_deliver_time: bool,
     queue_selector: QueueSelector,
-    compression: Option<CompressionFormat>,
+    pub(super) compression: Option<Compression>,
 }
 
 impl ProduceSettings {
@@ -79,9 +79,9 @@ impl ProduceSettings {
             start_deliver_time: args.start_deliver_time,
             queue_selector: args.queue_selector,
             compression: args.compress.map(|format| match format {
-                CompressArg::Zlib => CompressionFormat::Zlib,
-                CompressArg::Lz4 => CompressionFormat::Lz4,
-                CompressArg::Zstd => CompressionFormat::Zstd,
+                CompressArg::Zlib => CompressionFormat::Zlib.into(),
+                CompressArg::Lz4 => CompressionFormat::Lz4.into(),
+                CompressArg::Zstd => CompressionFormat::Zstd.into(),
             }),
         })
     }
@@ -96,7 +96,11 @@ impl ProduceSettings {
     }
 
     /// A producer of `client`. It is not started yet.
-    pub(super) fn producer(&self, client: &Client) -> Result<Producer, CommandError> {
+    pub(super) fn producer(
+        &self,
+        client: &Client,
+        compression: Option<Compression>,
+    ) -> Result<Producer, CommandError> {
         let builder = client.producer(GROUP).timeout(self.budget).queue_selector(self.queue_selector);
         let builder = match self.attempts {
             Some(attempts) => builder.attempts(attempts),
@@ -109,8 +113,8 @@ impl ProduceSettings {
             Some(auto_batch) => builder.auto_batch(auto_batch),
             None => builder,
         };
-        let builder = match self.compression {
-            Some(format) => builder.compression(format),
+        let builder = match compression {
+            Some(compression) => builder.compression(compression),
             None => builder,
         };
         builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))

@@ -7,8 +7,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Message, MessageQueue, Producer, RouteErrorKind, SendError, SendErrorKind, SendOptions, SendReceipt,
-    SendStatus, cli_bridge::OrderedSender,
+    Compression, Message, MessageQueue, Producer, RouteErrorKind, SendError, SendErrorKind, SendOptions,
+    SendReceipt, SendStatus, cli_bridge::OrderedSender,
 };
 use rocketmq_transport::{Excerpt, Stage};
 use tokio::sync::Semaphore;
@@ -35,6 +35,9 @@ use crate::{
 /// A worker. All workers of a run share one value.
 pub(super) struct Worker {
     pub(super) producer: Producer,
+    /// How the messages of a backup are compressed, and a producer that does so.
+    pub(super) restore_compression: Compression,
+    pub(super) restore_producer: Producer,
     pub(super) pattern: MessagePattern,
     pub(super) options: SendOptions,
     /// How the transaction of each message ends. `None` if the messages are in no transaction.
@@ -47,6 +50,8 @@ pub(super) struct Worker {
     /// Set with `--keep-queue`. It limits the note about missing queues to one.
     pub(super) keep_queue: Option<Once>,
     pub(super) input: Input,
+    /// The limit that a line which is too long has exceeded.
+    pub(super) max_line_bytes: u64,
     pub(super) report: ReportBuffer,
     /// Limits the body bytes in flight to [`MAX_IN_FLIGHT_BYTES`], with one permit per byte.
     pub(super) room: Semaphore,
@@ -70,10 +75,10 @@ impl Worker {
         while let Some((Position { seq, .. }, line)) = self.input.next().await.transpose()? {
             match self.message(line) {
                 Ok(input) => match self.kept_queue(&input).await {
-                    Ok(queue) => _ = self.send(seq, input.message, queue).await,
+                    Ok(queue) => _ = self.send(seq, input.message, queue, input.is_copy).await,
                     Err(error) => self.report_send(seq, 0, &Err(error)),
                 },
-                Err(bytes) => self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0),
+                Err(bytes) => self.report.add(&self.too_long(seq, bytes), 0),
             }
             if self.report.lists_all() {
                 self.report.wait_for_room().await;
@@ -95,6 +100,10 @@ impl Worker {
         }
     }
 
+    pub(super) fn too_long(&self, seq: u64, bytes: u64) -> SendEvent {
+        SendEvent::too_long(seq, bytes, self.max_line_bytes, self.budget)
+    }
+
     /// The queue that `--keep-queue` selects.
     pub(super) async fn kept_queue(&self, input: &InputMessage) -> Result<Option<MessageQueue>, SendError> {
         let (Some(note), Some(source)) = (&self.keep_queue, &input.source) else { return Ok(None) };
@@ -112,7 +121,14 @@ impl Worker {
     }
 
     /// Sends a message and reports it. Returns whether it has succeeded.
-    pub(super) async fn send(&self, seq: u64, message: Message, queue: Option<MessageQueue>) -> bool {
+    pub(super) async fn send(
+        &self,
+        seq: u64,
+        message: Message,
+        queue: Option<MessageQueue>,
+        is_copy: bool,
+    ) -> bool {
+        let producer = if is_copy { &self.restore_producer } else { &self.producer };
         let mut options = self.options.clone();
         options.queue = queue.or(options.queue);
         let bytes = message.body().len();
@@ -127,11 +143,11 @@ impl Worker {
         }
         match self.mode {
             SendMode::Acknowledged => {
-                let ended = self.producer.send_with(message, options).await;
+                let ended = producer.send_with(message, options).await;
                 self.report_send(seq, bytes, &ended);
                 ended.is_ok()
             }
-            SendMode::Oneway => match self.producer.send_oneway(message).await {
+            SendMode::Oneway => match producer.send_oneway(message).await {
                 Ok(receipt) if !report.lists_all() => {
                     report.add_success(bytes, receipt.stage_clock().elapsed());
                     true

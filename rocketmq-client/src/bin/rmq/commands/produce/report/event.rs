@@ -6,10 +6,7 @@ use rocketmq_client::{Attempt, OnewayReceipt, SendError, SendReceipt, SendStatus
 use rocketmq_transport::{Certainty, ErrorChain, Stage, StageClock};
 use serde::{Serialize, Serializer};
 
-use crate::{
-    input::lines::MAX_BODY_BYTES,
-    output::json::{in_order, micros},
-};
+use crate::output::json::{in_order, micros};
 
 /// The result of one send: one line of a JSON report.
 #[derive(Debug, Serialize)]
@@ -136,15 +133,13 @@ impl SendEvent {
 
     /// The failure of a line of `bytes` bytes, which is longer than a body can be. The producer would fail it
     /// with the same code, but such a line is not kept.
-    pub(crate) fn too_long(seq: u64, bytes: u64, budget: Duration) -> Self {
+    pub(crate) fn too_long(seq: u64, bytes: u64, limit: u64, budget: Duration) -> Self {
         let failed = FailedSend {
             msg_id: None,
             code_id: INVALID_MESSAGE,
             stage: Stage::Route,
             certainty: Certainty::Refused,
-            message: format!(
-                "{INVALID_MESSAGE} the line has {bytes} bytes, at most {MAX_BODY_BYTES} are allowed"
-            ),
+            message: format!("{INVALID_MESSAGE} the line has {bytes} bytes, at most {limit} are allowed"),
         };
         Self::with(seq, SendOutcome::Failed(failed), &[], budget)
     }

@@ -1,0 +1,114 @@
+//! A broker refuses a single message without keys for a compacted topic. Within a batch, it confirms such a
+//! message and never delivers it.
+
+use rocketmq_client::{AutoBatch, Message, Producer};
+use rocketmq_transport::Command;
+
+use crate::{
+    producer::{
+        durability_probes::{WAYS, send_list},
+        ordered_sends::requests,
+    },
+    support::network::{Network, ONE_QUEUE, Reply, SEND, STORED, TWO_BROKERS, answer},
+};
+
+fn compacted(request: &Command, _: usize) -> Reply {
+    let is_batch = request.field("m").is_some_and(|is_batch| is_batch == "true");
+    let has_keys = request.field("i").is_some_and(|properties| properties.contains("KEYS\u{1}"));
+    if is_batch || has_keys { STORED } else { answer(13, "Required message key is missing") }
+}
+
+/// A message for each word. Those that begin with k have a key.
+fn messages(words: &str) -> Vec<Message> {
+    let message = |word: &str| {
+        Message::new("orders", word.to_owned()).with_keys(word.starts_with('k').then_some("key"))
+    };
+    words.split(' ').map(message).collect()
+}
+
+fn producer(network: &Network) -> Producer {
+    network.producer().auto_batch(AutoBatch::default()).build().expect("valid settings")
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_message_without_keys_gets_a_receipt_from_a_compacted_topic() {
+    for way in WAYS {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        network.peer("a:1", compacted);
+        let (producer, messages) = (producer(&network), messages("k0 k1 2 3 4"));
+        for _ in 0..2 {
+            let outcomes = send_list(&producer, way, &messages).await;
+            assert!(outcomes[..2].iter().all(Result::is_ok), "{way}: {outcomes:?}");
+            for outcome in &outcomes[2..] {
+                assert!(outcome.as_ref().is_err_and(|it| it.to_string().contains("key is missing")), "{way}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_is_not_blamed_for_the_one_that_has_gone_before_it() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.peer("a:1", compacted);
+    let outcomes = send_list(&producer(&network), "send_batches", &messages("0 k1")).await;
+    assert!(!outcomes[1].as_ref().unwrap_err().is_caused_by_message());
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_other_topic_costs_one_more_request_and_messages_with_keys_cost_none() {
+    for way in WAYS {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        let broker = network.always("a:1", STORED);
+        let producer = producer(&network);
+        for words in ["k0 k1 k2", "0 1 2", "3 4 5"] {
+            assert!(send_list(&producer, way, &messages(words)).await.iter().all(Result::is_ok));
+        }
+        assert_eq!(requests(&broker), ["k0 k1 k2", "0", "1 2", "3 4 5"], "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_broker_does_not_speak_for_another() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.always("a:1", STORED);
+    let refusing = network.peer("b:1", compacted);
+    let producer = producer(&network);
+    for _ in 0..6 {
+        send_list(&producer, "submit", &messages("0 1 2")).await;
+    }
+    assert!(refusing.count(SEND) > 0 && requests(&refusing).iter().all(|request| !request.contains(' ')));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_never_stores_a_message_does_not_make_batches_fall_apart() {
+    for way in &WAYS[1..] {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        network.always("a:1", answer(16, "no permission"));
+        let healthy = network.always("b:1", STORED);
+        let producer = producer(&network);
+        for _ in 0..4 {
+            let outcomes = send_list(&producer, way, &messages("0 1 2 3 4 5 6 7 8 9")).await;
+            assert!(outcomes.iter().all(Result::is_ok), "{way}");
+        }
+        assert!(healthy.count(SEND) <= 8, "{way}: {:?}", requests(&healthy));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_refusal_of_the_first_message_by_a_busy_broker_is_that_of_its_batch() {
+    for way in &WAYS[1..] {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        let broker = network.always("a:1", answer(2, "busy"));
+        let producer = network.producer().auto_batch(AutoBatch::default()).attempts(1).build().unwrap();
+        for outcome in send_list(&producer, way, &messages("0 1 2 3")).await {
+            assert!(outcome.unwrap_err().to_string().contains("busy"), "{way}");
+        }
+        assert_eq!(broker.count(SEND), 1, "{way}");
+    }
+}
