@@ -1,8 +1,9 @@
 //! A backup with `rmq message read`, and its restore with `rmq produce`.
 
-use std::fs;
+use std::{collections::BTreeMap, fs};
 
 use rocketmq_client::{EmbeddedBroker, FaultSite};
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 
@@ -42,6 +43,36 @@ async fn a_restore_keeps_the_order_at_brokers_with_other_names() {
         assert_eq!((ended.code, ended.err.lines().count()), (Some(0), usize::from(has_note)), "{ended:?}");
         assert_eq!(count_in_order(&target, "t"), 5 * ORDERS);
         assert!(target.stored("t").iter().all(|it| it.properties.contains_key("ORIGINAL_MSG_ID")));
+    }
+}
+
+/// The fixture is the output of `rmq message read --output json` of 0.2.0. It must never be rewritten.
+#[tokio::test]
+async fn a_backup_of_version_0_2_0_is_restored_whole() {
+    let backup = include_str!("released/backup-0.2.0.jsonl");
+    let (target, line) = target().await;
+    let ended = rmq_with_input(&format!("{line} --file -"), backup.as_bytes()).await;
+    assert_eq!((ended.code, &*ended.err), (Some(0), ""));
+    let read = rmq(&format!("message read -n {} -t t --output json", target.namesrv())).await;
+    let parse = |text: &str| Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));
+    let (originals, copies) = (parse(backup), parse(&read.out));
+    assert_eq!((originals.len(), copies.len()), (17, 17));
+    let mut latest = BTreeMap::new();
+    for original in &originals {
+        let copy =
+            copies.iter().find(|it| it["properties"]["ORIGINAL_MSG_ID"] == original["msg_id"]).unwrap();
+        for member in ["body", "body_base64", "flag"] {
+            assert_eq!(copy[member], original[member]);
+        }
+        for (name, value) in original["properties"].as_object().unwrap() {
+            assert!(name == "UNIQ_KEY" || copy["properties"][name] == *value, "{name} of {copy}");
+        }
+        let place = |it: &Value| format!("{} {}", it["broker"], it["queue_id"]);
+        let order =
+            original["properties"]["__SHARDINGKEY"].as_str().map_or_else(|| place(original), Into::into);
+        let offset = copy["queue_offset"].as_i64();
+        let before = latest.insert(order, (place(copy), offset));
+        assert!(before.is_none_or(|(queue, earlier)| queue == place(copy) && earlier < offset), "{copy}");
     }
 }
 
