@@ -4,6 +4,7 @@
 //! `core/inbound/transaction_checks.rs`.
 
 mod error;
+mod unanswered;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use self::error::TransactionError;
+use self::unanswered::{FIRST_CHECK, UnansweredCommit};
 use super::{
     handle::Producer,
     outcome::{error::SendError, receipt::SendReceipt},
@@ -26,7 +28,7 @@ use crate::{
         trace::TransactionTrace,
     },
     error::operation::OperationError,
-    message::Message,
+    message::{Message, properties::CHECK_IMMUNITY},
     protocol::produce::end_transaction::EndTransaction,
     runtime::{sync::Mutex, time::until},
 };
@@ -48,6 +50,10 @@ pub struct Transaction {
     peer: Peer,
     /// The message, if it is recorded in a trace topic.
     traced: Option<Message>,
+    /// When the broker confirmed the half message.
+    stored_at: Instant,
+    /// How long the broker does not check the transaction after it has stored the half message.
+    immunity: Duration,
     /// Suppresses checks for this transaction until it is dropped.
     open: OpenTransaction,
 }
@@ -59,13 +65,23 @@ pub(super) async fn begin(
     options: SendOptions,
 ) -> Result<Transaction, SendError> {
     let traced = producer.client.trace.as_ref().map(|_| message.clone());
+    let immunity = message.property(CHECK_IMMUNITY).and_then(|seconds| seconds.parse().ok());
+    let immunity = Duration::from_secs(immunity.unwrap_or(0));
     // Mark the transaction as open first: a check can arrive before the response to the send.
     let message_id = producer.keys.next(Instant::now());
     let open = producer.transactions.begin(message_id.as_str());
     let receipt = send_half(producer, message, message_id, options).await?;
     let stored_by = receipt.attempts().last().expect("a send that succeeds has made an attempt");
     let peer = stored_by.peer().clone();
-    Ok(Transaction { producer: Arc::clone(producer), peer, traced, receipt, open })
+    Ok(Transaction {
+        producer: Arc::clone(producer),
+        peer,
+        traced,
+        receipt,
+        stored_at: Instant::now(),
+        immunity,
+        open,
+    })
 }
 
 impl Producer {
@@ -121,8 +137,8 @@ impl Transaction {
     ///
     /// **Without a [transaction checker](crate::ProducerBuilder::transaction_checker)**, no other producer
     /// can answer the broker, so this returns `Ok` only once the commit is confirmed. A broker confirms it at
-    /// once. If the request is lost or refused, and always behind Apache's proxy, the commit takes effect at
-    /// the broker's next transaction check, typically 6 to 36 s after the transaction began.
+    /// once. If the request is refused, and always behind Apache's proxy, the commit takes effect at the
+    /// broker's next transaction check, typically 6 to 36 s after the transaction began.
     ///
     /// **With a checker**, this is the same as [`commit_without_waiting`](Self::commit_without_waiting),
     /// because any producer of the group can answer the check.
@@ -137,7 +153,8 @@ impl Transaction {
     ///
     /// Fails with [`TransactionError::Transport`] if the request could not be written. Without a checker, it
     /// fails with [`TransactionError::Unconfirmed`] if there is no confirmation after 90 s (or the producer's
-    /// `timeout`, if that is longer), or when a shutdown ends.
+    /// `timeout`, if that is longer), or when a shutdown ends. It does so at once if the connection to a broker
+    /// is lost before the response: that broker may have applied the commit, and then sends no check.
     ///
     /// Do not undo the transaction's work: the message is delivered as soon as a check reaches this producer,
     /// or another producer with a checker.
@@ -203,7 +220,7 @@ impl Transaction {
     /// shutdown waits for it as an unconfirmed commit.
     async fn commit_until_confirmed(&self) -> Result<(), TransactionError> {
         let ProducerState { member, settings, transactions, .. } = &*self.producer;
-        let deadline = RequestDeadline::after(settings.timeout.max(CONFIRMATION_TIMEOUT));
+        let deadline = RequestDeadline::after(settings.timeout.max(FIRST_CHECK));
         let end = self.request(EndTransaction::COMMIT);
         let confirmed = CancellationToken::new();
         transactions.remember(&end, Some(confirmed.clone()));
@@ -215,13 +232,24 @@ impl Transaction {
         };
         let Written { peer, failure } = written?;
         self.trace(&peer, &end);
-        tokio::select! {
-            biased;
-            () = confirmed.cancelled() => Ok(()),
-            _ = until(deadline.at(), member.stopped()) => {
-                Err(TransactionError::Unconfirmed { message_id: self.receipt.message_id().into(), failure })
-            }
+        if !failure.as_ref().is_some_and(|failure| self.is_unanswered(failure)) {
+            confirmed.run_until_cancelled(until(deadline.at(), member.stopped())).await;
         }
+        if confirmed.is_cancelled() {
+            return Ok(());
+        }
+        Err(TransactionError::Unconfirmed { message_id: self.receipt.message_id().into(), failure })
+    }
+
+    /// Whether a written request has failed in a way that no check may follow. A broker checks after a
+    /// refusal, and behind the proxy it checks every transaction.
+    fn is_unanswered(&self, failure: &OperationError) -> bool {
+        matches!(failure, OperationError::Transport(_)) && !self.is_proxied()
+    }
+
+    fn is_proxied(&self) -> bool {
+        let route = self.producer.client.routes.cached_whole(self.receipt.queue().topic());
+        route.is_some_and(|route| route.is_from_proxy)
     }
 
     fn request(&self, decision: i32) -> EndTransaction<'_> {
@@ -270,9 +298,8 @@ impl Transaction {
         let request = |peer| {
             let mut options = call_options(response_deadline);
             options.clock = Some(*clock());
-            let answers_check = end.decision == EndTransaction::COMMIT
-                && self.open.is_checked_at(&peer)
-                && client.routes.cached_whole(topic).is_some_and(|route| route.is_from_proxy);
+            let answers_check =
+                end.decision == EndTransaction::COMMIT && self.open.is_checked_at(&peer) && self.is_proxied();
             let answer = answers_check.then(|| EndTransaction { is_checked: true, ..end.clone() });
             async move { transactions.send(&peer, answer.as_ref().unwrap_or(end), options).await }
         };
@@ -280,6 +307,17 @@ impl Transaction {
         let failure = retry.run_unless(gives_up, request).await.err().map(|failure| failure.error().clone());
         if let Some(failure) = &failure {
             transactions.leave_to_check(retry.peer(), failure)?;
+            if self.is_unanswered(failure) {
+                let commit = UnansweredCommit {
+                    checker: Arc::downgrade(transactions),
+                    message_id: self.receipt.message_id().into(),
+                    topic: Arc::clone(topic),
+                    broker: broker.into(),
+                    peer: retry.peer().clone(),
+                    immunity: self.immunity.saturating_sub(self.stored_at.elapsed()),
+                };
+                client.tasks.spawn(commit.watch());
+            }
         }
         Ok(Written { peer: retry.peer().clone(), failure })
     }
@@ -297,7 +335,3 @@ impl fmt::Debug for Transaction {
         f.debug_struct("Transaction").field("receipt", &self.receipt).finish_non_exhaustive()
     }
 }
-
-/// How long a commit without a checker waits for its confirmation. By default, the first check comes after at
-/// most 66 s in version 4, and 36 s in version 5.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(90);

@@ -108,6 +108,35 @@ async fn brokers_of_both_versions_confirm_a_commit_at_once() {
     }
 }
 
+#[cfg(feature = "slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_whose_response_is_lost_blocks_neither_its_caller_nor_a_later_shutdown() {
+    use rocketmq_client::{Certainty, Client};
+    use rocketmq_tests::relay::{Direction, Relay};
+
+    let (cluster, topic) = (crate::support::setup::cluster(), "lost-commit");
+    cluster.create_topic(topic, 1).expect("a running broker");
+    let broker = cluster.brokers()[0];
+    let relay = Relay::open(broker, Duration::ZERO).unwrap();
+    let relayed = Client::builder().namesrv(&cluster.namesrv().to_string());
+    let relayed = relayed.address_map(&format!("{broker}={}", Relay::address(broker))).build().unwrap();
+    let producer = relayed.producer(topic).timeout(BUDGET).build().unwrap();
+    let consumer = pull_from_start(&client(cluster), topic, topic).build().unwrap();
+    let transaction = begin(&producer, Message::new(topic, "apples")).await;
+    relay.cut(Direction::Responses, 0);
+    let commit = tokio::spawn(transaction.commit());
+    timeout(RESTART, consumer.receive()).await.expect("the broker has applied the commit").unwrap().ack();
+    drop(relay);
+    let _relay = Relay::open(broker, Duration::ZERO).unwrap();
+    let error = timeout(BUDGET, commit).await.expect("no wait for a check").unwrap().unwrap_err();
+    assert_eq!((error.code_id(), error.certainty()), ("RMQ-C21", Certainty::Unknown), "{error}");
+
+    let began = time::Instant::now();
+    assert_eq!(relayed.shutdown(Duration::from_secs(600)).await.unconfirmed_commits, 1);
+    assert!((60..200).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    assert!(timeout(Duration::from_secs(1), consumer.receive()).await.is_err(), "a second copy");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_immune_transaction_is_not_checked_and_a_late_commit_is_delivered() {
     let (cluster, topic) = (cluster_for_consumers(), "immune");

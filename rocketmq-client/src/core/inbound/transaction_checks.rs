@@ -297,8 +297,7 @@ impl TransactionChecker {
     pub(crate) async fn last_checks(&self) {
         loop {
             let changed = self.decisions.changed.notified();
-            let last_check = self.ended().newest_unconfirmed().map(|decided_at| decided_at + CHECK_PERIOD);
-            let Some(last_check) = last_check.filter(|at| *at > Instant::now()) else { return };
+            let Some(last_check) = self.ended().last_check(Instant::now()) else { return };
             tokio::select! {
                 biased;
                 () = self.member.stopped() => return,
@@ -306,6 +305,17 @@ impl TransactionChecker {
                 () = sleep_until(last_check) => {}
             }
         }
+    }
+
+    /// Whether [`last_checks`](Self::last_checks) waits for the commit of this message.
+    pub(crate) fn expects_check(&self, message_id: &str) -> bool {
+        self.ended().expects_check(message_id, Instant::now())
+    }
+
+    /// Stops [`last_checks`](Self::last_checks) from waiting for the commit of this message.
+    pub(crate) fn expect_no_check(&self, message_id: &str) {
+        self.ended().expect_no_check(message_id, Instant::now());
+        self.decisions.changed.notify_waiters();
     }
 
     pub(crate) fn unconfirmed(&self) -> Option<UnconfirmedCommits> {
@@ -458,9 +468,6 @@ impl fmt::Debug for TransactionCheckers {
 
 /// The timeout of a decision, as in the Java client. If it is lost, the broker asks again.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long brokers check a transaction by default: 15 times, once a minute in version 4. A commit that is
-/// still unconfirmed then has lost its response, or another producer has answered its check.
-const CHECK_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// How long Apache's proxy keeps a check (`transactionDataExpireMillis`, 30 s), less time for the check and
 /// the decision to travel.
 const PROXY_KEEPS_CHECK: Duration = Duration::from_secs(25);

@@ -16,7 +16,7 @@ pub enum TransactionError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The commit of a producer without a transaction checker was not confirmed in time, or before the end of
-    /// a shutdown.
+    /// a shutdown, or its connection was lost.
     #[error(
         "the commit of message {message_id} is unconfirmed{}; the message may never be delivered unless a \
          producer of the group has a transaction_checker",

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt,
     sync::Arc,
+    time::Duration,
 };
 
 use rocketmq_transport::{Certainty, Stage};
@@ -81,7 +82,8 @@ pub(super) struct EndedTransactions {
 struct EndedEntry {
     number: u64,
     decision: i32,
-    decided_at: Instant,
+    /// Until when a broker may check the transaction, if it has not applied the decision.
+    checked_until: Instant,
     /// Cancelled when the commit is confirmed, if a caller waits for that.
     waiter: Option<CancellationToken>,
 }
@@ -97,8 +99,8 @@ impl EndedTransactions {
         let id = Arc::<str>::from(id);
         let number = self.next_number;
         self.next_number += 1;
-        self.decisions
-            .insert(id.clone(), EndedEntry { number, decision, decided_at: Instant::now(), waiter });
+        let checked_until = Instant::now() + CHECK_PERIOD;
+        self.decisions.insert(id.clone(), EndedEntry { number, decision, checked_until, waiter });
         if decision != EndTransaction::COMMIT {
             self.settle(number, id);
             return None;
@@ -126,9 +128,23 @@ impl EndedTransactions {
         waiter
     }
 
-    /// When the newest unconfirmed commit was decided.
-    pub(super) fn newest_unconfirmed(&self) -> Option<Instant> {
-        Some(self.decisions.get(self.unconfirmed.last_key_value()?.1)?.decided_at)
+    /// Until when a check may still come for an unconfirmed commit. `None` if none is expected any more.
+    pub(super) fn last_check(&self, now: Instant) -> Option<Instant> {
+        let entries = self.unconfirmed.values().rev().filter_map(|id| self.decisions.get(id));
+        entries.map(|entry| entry.checked_until).find(|until| *until > now)
+    }
+
+    /// Whether `id` is an unconfirmed commit for which a check may still come.
+    pub(super) fn expects_check(&self, id: &str, now: Instant) -> bool {
+        let entry = self.decisions.get(id);
+        entry.is_some_and(|entry| entry.checked_until > now && self.unconfirmed.contains_key(&entry.number))
+    }
+
+    /// Records that no check is expected for `id` after `now`. The commit stays unconfirmed and remembered.
+    pub(super) fn expect_no_check(&mut self, id: &str, now: Instant) {
+        if let Some(entry) = self.decisions.get_mut(id) {
+            entry.checked_until = now;
+        }
     }
 
     /// Whether a check could still confirm a commit.
@@ -152,6 +168,9 @@ impl EndedTransactions {
     }
 }
 
+/// How long brokers check a transaction by default: 15 times, once a minute in version 4. A commit that is
+/// still unconfirmed then has lost its response, or another producer has answered its check.
+const CHECK_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// Enough for a minute at 1,000 commits per second behind a proxy, where only a broker's check confirms a
 /// commit.
 const MAX_UNCONFIRMED: usize = 65_536;
