@@ -48,6 +48,12 @@ impl ServerVersion {
         self.release() >= Some(Release(5, 2, 0))
     }
 
+    /// Whether the broker is known to return a topic configuration for a light message queue if it has
+    /// `enableLmq`. Older ones deny the queue in either case.
+    pub(crate) fn shows_light_queues(self) -> bool {
+        self.release() >= Some(Release(5, 3, 2))
+    }
+
     /// Whether every offset of a queue is known to have had a message. Version 5 introduced compacted and
     /// static topics, whose offsets have gaps.
     pub(crate) const fn has_contiguous_offsets(self) -> bool {
@@ -115,7 +121,7 @@ features! {
 /// version, if any, and an alternative.
 ///
 /// `docs/reference/compatibility.md` lists the features. Retries fail in the same way until the server is
-/// upgraded or replaced.
+/// upgraded, reconfigured or replaced.
 ///
 /// If a server does not report its version, the operation is attempted. Behind a proxy, the client uses the
 /// highest version among the proxy and its brokers.
@@ -126,11 +132,14 @@ pub struct UnsupportedFeature(Lack);
 enum Lack {
     Version { feature: &'static Feature, found: Release },
     RepliesAtProxy,
+    LightQueuesDisabled,
 }
 
 impl UnsupportedFeature {
     /// A proxy does not pass the replies to requests on.
     pub(crate) const REPLIES_AT_PROXY: Self = Self(Lack::RepliesAtProxy);
+    /// The broker runs without `enableLmq`.
+    pub(crate) const LIGHT_QUEUES_DISABLED: Self = Self(Lack::LightQueuesDisabled);
 
     /// The stable identifier of the failure: `RMQ-C24`.
     #[must_use]
@@ -149,6 +158,10 @@ impl fmt::Display for UnsupportedFeature {
             Lack::RepliesAtProxy => {
                 f.write_str("the proxy does not forward replies to requests; use the name servers behind it")
             }
+            Lack::LightQueuesDisabled => f.write_str(
+                "a lite topic or light message queue needs enableLmq=true and enableMultiDispatch=true at the \
+                 broker, which would store the message in the parent topic only",
+            ),
         }
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod address_check;
 pub(crate) mod dropped;
 pub(crate) mod durability;
 pub(crate) mod latency;
+pub(crate) mod light_queues;
 pub(crate) mod read_limits;
 pub(crate) mod response_time;
 pub(crate) mod send_window;

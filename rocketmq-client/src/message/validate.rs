@@ -336,7 +336,7 @@ const MAX_CONSUMER_GROUP: usize = 255;
 const MAX_TOPIC: usize = 127;
 const MAX_TOPIC_OF_GROUP: usize = 255;
 /// The start of the name of every light message queue (`MixAll.LMQ_PREFIX`).
-const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+pub(crate) const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
 /// The longest name of a folder, in bytes.
 const MAX_LIGHT_QUEUE: usize = 255;
 /// The longest name of a lite topic, in bytes, whose light queue has a valid name with any parent topic.

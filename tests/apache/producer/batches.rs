@@ -61,9 +61,9 @@ async fn the_messages_of_a_batch_keep_their_ids_at_version_four() {
     assert_eq!(of_java, BTreeSet::from_iter(ids));
 }
 
-/// A broker looks for these properties in the header of a request, and not in the entries of a batch.
+/// A broker looks for a priority in the header of a request, and not in the entries of a batch.
 #[tokio::test]
-async fn a_priority_or_a_lite_topic_takes_effect_with_automatic_batches() {
+async fn a_priority_takes_effect_with_automatic_batches() {
     let (cluster, topic) = (cluster_for_consumers(), "dispatched");
     cluster.create_topic(topic, 4).expect("a running broker");
     let producer = started(producer(cluster.namesrv()).auto_batch(AutoBatch::default())).await;
@@ -72,15 +72,4 @@ async fn a_priority_or_a_lite_topic_takes_effect_with_automatic_batches() {
     let receipts = join_all(priorities.map(|message| producer.send(message))).await;
     let queues = Vec::from_iter(receipts.into_iter().map(|receipt| receipt.unwrap().queue().id()));
     assert_eq!(queues, [3, 0, 2]);
-    let lite = message("__LITE_TOPIC", "session-7");
-    for receipt in join_all([producer.send(lite.clone()), producer.send(lite)]).await {
-        receipt.unwrap();
-    }
-    let consumer = from_start(&client(cluster), topic, topic).build().unwrap();
-    for _ in 0..5 {
-        let delivery = next(&consumer).await;
-        let expected = delivery.property("__LITE_TOPIC").map(|_| "%LMQ%$dispatched$session-7");
-        assert_eq!(delivery.property("INNER_MULTI_DISPATCH"), expected);
-        delivery.ack().await.unwrap();
-    }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rocketmq_client::{
-    BrokerSelection, Delay, Message, MessageQueue, SendOptions, TopicChange, TopicMessageType,
+    AutoBatch, BrokerSelection, Delay, Message, MessageQueue, SendOptions, TopicChange, TopicMessageType,
 };
 use rocketmq_tests::apache::Cluster;
 
@@ -99,6 +99,7 @@ async fn light_queues_and_lite_topics_get_their_messages_and_the_parent_topic_ca
         serving_consumers("broker-a").with("enableLmq", "true").with("enableMultiDispatch", "true"),
     );
     let client = client(&cluster);
+    let batching = started(producer(cluster.namesrv()).auto_batch(AutoBatch::default())).await;
     let producer = started(producer(cluster.namesrv())).await;
     for (topic, kind, (name, value), queues) in [
         ("light", "NORMAL", ("INNER_MULTI_DISPATCH", "%LMQ%a,%LMQ%b"), &["%LMQ%a", "%LMQ%b"][..]),
@@ -109,7 +110,7 @@ async fn light_queues_and_lite_topics_get_their_messages_and_the_parent_topic_ca
         // The first would not reach the queues. The second would reach them before its commit.
         let batch = producer.send_batch(&[message("in a batch")], SendOptions::default()).await;
         let half = producer.begin_transaction(message("undecided"), SendOptions::default()).await;
-        producer.send(message("alone")).await.unwrap();
+        batching.send(message("alone")).await.unwrap();
         producer.send(message("alone").with_sharding_key(value).unwrap()).await.unwrap();
         for _ in 0..3 {
             drop(producer.submit(message("alone")).await.unwrap());
@@ -139,6 +140,19 @@ async fn light_queues_and_lite_topics_get_their_messages_and_the_parent_topic_ca
     assert!(pull(&cluster, &format!("%LMQ%${parent}${name}")).contains("long"));
     let error = client.pull_consumer("readers", "%LMQ%a").build().unwrap().start().await.unwrap_err();
     assert_eq!(error.code_id(), "RMQ-C03", "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_light_queues_gets_no_message_for_one() {
+    let cluster = cluster_for_consumers();
+    cluster.create_topic("no-light", 1).unwrap();
+    let producer = started(producer(cluster.namesrv())).await;
+    let message = || Message::new("no-light", "job");
+    for (name, value) in [("__LITE_TOPIC", "user-7"), ("INNER_MULTI_DISPATCH", "%LMQ%a")] {
+        let error = producer.send(message().with_property(name, value).unwrap()).await.unwrap_err();
+        assert!(error.to_string().contains("enableLmq=true"), "{error}");
+    }
+    assert_eq!(producer.send(message()).await.unwrap().queue_offset(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,7 +50,10 @@ async fn a_lite_topic_is_sent_to_the_broker_that_owns_it() {
     let producer = started(producer(cluster.namesrv())).await;
     for name in (0..40).map(|number| format!("user-{number}-größe")) {
         let message = Message::new("lite-parent", "hello").with_property("__LITE_TOPIC", &name).unwrap();
-        let chosen = usize::from(producer.send(message).await.unwrap().broker() == "broker-b");
+        // These brokers lack `enableLmq`, so the error shows the choice.
+        let error = producer.send(message).await.unwrap_err();
+        let [attempt] = error.attempts() else { panic!("{error}") };
+        let chosen = usize::from(attempt.broker() == "broker-b");
         for broker in [0, 1] {
             let fields = [("parentTopic", "lite-parent"), ("liteTopic", &name)];
             let info = cluster.request(broker, GET_LITE_TOPIC_INFO, &fields, "").unwrap();

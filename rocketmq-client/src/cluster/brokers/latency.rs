@@ -16,7 +16,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{durability::Durability, response_time::ResponseTime};
+use super::{durability::Durability, light_queues::LightQueues, response_time::ResponseTime};
 use crate::{
     address::broker::BrokerAddress,
     runtime::sync::{Mutex, MutexGuard},
@@ -35,6 +35,8 @@ pub(crate) struct BrokerLatency {
     pub(crate) response_time: ResponseTime,
     /// Decides whether sends may go to this broker at all.
     pub(crate) durability: Durability,
+    /// Decides whether messages for lite topics and light message queues may go to this broker.
+    pub(crate) light_queues: LightQueues,
     latency: Mutex<Latency>,
 }
 
@@ -78,6 +80,7 @@ impl LatencyTable {
             broker: broker.clone(),
             response_time: ResponseTime::default(),
             durability: Durability::default(),
+            light_queues: LightQueues::default(),
             latency: Mutex::default(),
         });
         entries.insert(broker, Arc::downgrade(&entry));

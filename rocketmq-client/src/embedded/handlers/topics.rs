@@ -8,6 +8,7 @@ use crate::{
         refusal::RequestRefusal,
         state::topic::{TopicConfig, TopicName},
     },
+    message::validate::LIGHT_QUEUE_PREFIX,
     protocol::{
         admin::{
             create_topic::CreateTopic,
@@ -44,7 +45,9 @@ pub(super) fn delete_topic(broker: BrokerContext<'_>, request: &Command) -> Resu
 /// The settings of a topic.
 pub(super) fn topic_config(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let topic_name: String = request.require("topic")?;
-    let config = broker.topic_config(&topic_name)?;
+    // Respond like a broker with `enableLmq`, so that producers send messages for light queues.
+    let is_light = topic_name.starts_with(LIGHT_QUEUE_PREFIX);
+    let config = if is_light { TopicConfig::with_queues(1) } else { broker.topic_config(&topic_name)? };
     let settings = TopicConfigBody {
         topic_name,
         read_queue_nums: config.read_queues,

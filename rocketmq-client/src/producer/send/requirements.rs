@@ -32,9 +32,12 @@ pub(super) fn exist(spec: &SendSpec<'_>, payload: &Payload) -> bool {
 
 #[inline]
 fn needs_proxy_for_replies(spec: &SendSpec<'_>) -> bool {
-    let route = || spec.producer.client.routes.cached_whole(spec.message.shared_topic());
-    matches!(spec.kind, MessageKind::Request | MessageKind::Reply)
-        && route().is_some_and(|route| route.is_from_proxy)
+    matches!(spec.kind, MessageKind::Request | MessageKind::Reply) && is_proxied(spec)
+}
+
+fn is_proxied(spec: &SendSpec<'_>) -> bool {
+    let route = spec.producer.client.routes.cached_whole(spec.message.shared_topic());
+    route.is_some_and(|route| route.is_from_proxy)
 }
 
 fn has_newer_codec(payload: &Payload) -> bool {
@@ -63,6 +66,12 @@ pub(super) async fn lack(
             && let Err(lack) = version.require(feature)
         {
             return Ok(Some(lack));
+        }
+    }
+    if spec.message.queue_name_property().is_some() && version.shows_light_queues() && !is_proxied(spec) {
+        let known = client.brokers.send_latencies().entry(broker.clone());
+        if known.light_queues.are_disabled(&client.transport, &broker.peer, options).await {
+            return Ok(Some(UnsupportedFeature::LIGHT_QUEUES_DISABLED));
         }
     }
     // No proxy up to 5.5.0 supports replies, so there is no version to compare with. Probe with an empty
