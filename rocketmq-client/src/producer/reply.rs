@@ -1,6 +1,6 @@
 //! Replies to received requests.
 
-use std::fmt;
+use std::{fmt, num::NonZeroU32, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::RequestDeadline;
@@ -23,6 +23,7 @@ use crate::{
         received::ReceivedMessage,
     },
     protocol::produce::push_reply::reply_topic,
+    runtime::system::wall_clock,
 };
 
 /// The options of one reply.
@@ -73,6 +74,9 @@ impl Producer {
     /// The broker forwards the reply to the requester's client, and responds once that client has confirmed
     /// it. Success therefore means that the reply arrived, but not that the requester was still waiting. By
     /// default the broker also stores the reply, in [`SendReceipt::queue`].
+    ///
+    /// A requester that is not connected gets up to 300 ms to reconnect. If the request has already expired,
+    /// the reply has only one attempt.
     ///
     /// The producer can belong to any group. Replying does not acknowledge the request.
     ///
@@ -133,7 +137,9 @@ async fn reply(
     options: ReplyOptions,
 ) -> Result<SendReceipt, SendError> {
     let ReplyOptions { deadline, properties } = options;
-    let options = SendOptions { deadline, ..SendOptions::default() };
+    // Retries would only delay the replies to other requests. One attempt remains, as the clocks may differ.
+    let attempts = has_expired(request).then_some(NonZeroU32::MIN);
+    let options = SendOptions { deadline, attempts, ..SendOptions::default() };
     let mut message = match reply_message(request, body.clone(), properties) {
         Ok(message) => message,
         Err(error) => {
@@ -147,6 +153,12 @@ async fn reply(
     let spec =
         SendSpec { kind: MessageKind::Reply, first_broker, ..SendSpec::new(producer, message, options) };
     observed.confirmed(&spec, &mut History::new(&spec)).await
+}
+
+/// Whether the requester has stopped waiting, by this host's clock.
+fn has_expired(request: &ReceivedMessage) -> bool {
+    let ttl = request.property(TTL).and_then(|millis| millis.parse().ok()).map(Duration::from_millis);
+    ttl.is_some_and(|ttl| wall_clock().duration_since(request.stored_at()).is_ok_and(|age| age > ttl))
 }
 
 /// The reply as brokers expect it (`MessageUtil.createReplyMessage`).

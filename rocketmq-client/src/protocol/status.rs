@@ -150,8 +150,7 @@ const CLASSES: &[Row] = &[
     row(Code::SYSTEM_ERROR, "Properties size of messageExtBatch exceeded", StatusClass::Rejected),
     // Version 4: the name of the topic is invalid.
     row(Code::SYSTEM_ERROR, "The specified topic", StatusClass::Rejected),
-    // The requester that a reply is for is not connected to this broker.
-    row(Code::SYSTEM_ERROR, "push reply message fail, channel of", StatusClass::Misdirected),
+    row(Code::SYSTEM_ERROR, NO_REQUESTER, StatusClass::Misdirected),
     // Brokers before 5.3.2: the topic has fewer queues now.
     row(Code::SYSTEM_ERROR, NO_SUCH_QUEUE, StatusClass::Misdirected),
     // The broker only supports tag filters.
@@ -181,6 +180,8 @@ const DLEDGER_TOO_LARGE: &str = "RuntimeException: message size exceeded";
 pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";
 /// In the remark about a POP whose poll time has ended by the broker's clock (`PopMessageProcessor`).
 pub(crate) const POP_TOO_LATE: &str = "timeout too much";
+/// In the remark about a reply whose requester is not connected to the broker (`ReplyMessageProcessor`).
+pub(crate) const NO_REQUESTER: &str = "push reply message fail, channel of";
 /// In the remark about a consumer group that an operator has disabled.
 pub(crate) const GROUP_IS_OFF: &str = "subscription group no permission";
 /// In the remark of a broker or a topic that an operator has closed for writing.

@@ -1,8 +1,11 @@
 //! Requests and their replies, with the real broker and Apache's clients.
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, QueuePosition, SendOptions};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rocketmq_client::{Client, EmbeddedBroker, Message, Producer, QueuePosition, RequestError, SendOptions};
 use rocketmq_tests::apache::run_java;
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
     pull::basics as pull,
@@ -80,12 +83,13 @@ async fn no_reply_is_refused_while_other_producers_of_the_client_come_and_go() {
 /// Runs `tests/fixtures/java/RequestReply.java`, which requests a reply and then replies.
 async fn assert_replied(namesrv: &str, version: &'static str) {
     let client = Client::builder().namesrv(namesrv).build().expect("the settings are valid");
+    let gone = leave_requests(namesrv).await;
     let namesrv = namesrv.to_owned();
     let java = spawn_blocking(move || run_java(version, "RequestReply", &[&namesrv, TOPICS[0], TOPICS[1]]));
     // If Java fails, the test ends with its error at once.
     let java = async { java.await.expect("it does not panic").unwrap_or_else(|error| panic!("{error}")) };
     let ours = async {
-        reply_with_ours(client.clone(), TOPICS[1], 1).await;
+        reply_to_java(&client, gone).await;
         let producer = client.producer("askers").timeout(2 * BUDGET).build().expect("the settings are valid");
         for (body, expected) in [("two apples", 10), ("large", 11_999), ("stop", 4)] {
             let reply = producer.request(Message::new(TOPICS[0], body), SendOptions::default()).await;
@@ -96,6 +100,38 @@ async fn assert_replied(namesrv: &str, version: &'static str) {
     };
     let (printed, ()) = tokio::join!(java, ours);
     assert_eq!(printed.trim(), "ours: from java");
+}
+
+/// Leaves expired requests of a client that has gone, ahead of Java's. Returns how many were confirmed.
+async fn leave_requests(namesrv: &str) -> usize {
+    const TTL: Duration = Duration::from_secs(3);
+    let producer = Producer::builder("gone").namesrv(namesrv).timeout(TTL).build().expect("valid settings");
+    let ask = || producer.request(Message::new(TOPICS[1], "gone"), SendOptions::default());
+    let results = join_all((0..10).map(|_| ask())).await;
+    producer.shutdown(BUDGET).await;
+    // A request expires by the time at which it was stored.
+    sleep(TTL).await;
+    results.iter().filter(|result| matches!(result, Err(RequestError::NoReply(_)))).count()
+}
+
+/// Replies to one request after the other with default retries, until Java's and `gone` others are done.
+async fn reply_to_java(client: &Client, mut gone: usize) {
+    let consumer = client.pull_consumer("repliers", TOPICS[1]).start(QueuePosition::Earliest);
+    let consumer = consumer.build().expect("the settings are valid");
+    let producer = client.producer("repliers").timeout(BUDGET).build().expect("the settings are valid");
+    let mut is_answered = false;
+    while gone > 0 || !is_answered {
+        let request = pull::next(&consumer).await;
+        match producer.reply(&request, [b"ours: ", &request.body()[..]].concat()).await {
+            Ok(_) => is_answered = true,
+            Err(error) => {
+                assert!(request.body() == "gone" && error.attempts().len() == 1, "{error}");
+                assert!(error.to_string().contains("push reply message fail"), "{error}");
+                gone = gone.saturating_sub(1);
+            }
+        }
+        request.ack();
+    }
 }
 
 /// Replies to `count` requests in `topic`, with one attempt each.

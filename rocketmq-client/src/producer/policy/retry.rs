@@ -9,7 +9,10 @@ use rocketmq_transport::{
 
 use crate::{
     producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
-    protocol::{code, status::StatusClass},
+    protocol::{
+        code,
+        status::{NO_REQUESTER, StatusClass},
+    },
     runtime::time::exponential,
 };
 
@@ -190,10 +193,11 @@ pub(crate) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
     }
 }
 
-/// Whether a broker has responded that it is not, or no longer, responsible for the message.
+/// Whether a broker has responded that it is not, or no longer, responsible for the message. No route brings
+/// back the requester of a reply.
 pub(crate) fn is_misdirected(failure: &SendErrorKind) -> bool {
     matches!(failure, SendErrorKind::Answer { code, remark }
-        if StatusClass::of(*code, remark) == StatusClass::Misdirected)
+        if StatusClass::of(*code, remark) == StatusClass::Misdirected && !remark.contains(NO_REQUESTER))
 }
 
 /// The backoff before a broker is retried.
