@@ -212,6 +212,9 @@ macro_rules! consumer_config {
             /// Read even if that takes messages from another member. `false` leaves the builder as it is.
             #[doc = concat!("See [`", stringify!($builder), "::ignore_other_members`].")]
             pub ignore_other_members: bool,
+            /// Add the text of a failure to its dead letter. `false` leaves the builder as it is.
+            #[doc = concat!("See [`", stringify!($builder), "::dead_letter_details`].")]
+            pub dead_letter_details: bool,
             /// The long-poll time: how long a broker holds a request while it has no messages. At most 30 s.
             #[doc = concat!("See [`", stringify!($builder), "::poll_time`].")]
             #[serde(deserialize_with = "values::duration")]
@@ -237,6 +240,7 @@ macro_rules! consumer_config {
                 let builder = if self.wait_for_topic { builder.wait_for_topic() } else { builder };
                 let builder =
                     if self.ignore_other_members { builder.ignore_other_members() } else { builder };
+                let builder = if self.dead_letter_details { builder.dead_letter_details() } else { builder };
                 let builder = set(builder, self.poll_time, $builder::poll_time);
                 let builder = set(builder, self.max_buffered, $builder::max_buffered);
                 let builder = set(builder, self.max_buffered_bytes, $builder::max_buffered_bytes);

@@ -254,7 +254,7 @@ impl PopConsumerBuilder {
                 self.ack_limit,
             )),
             log: Arc::clone(&context.log),
-            retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).limit(self.ack_limit),
+            retries: RetrySender::new(Arc::clone(client), &self.common).limit(self.ack_limit),
             tasks: client.tasks.clone(),
             transport: client.transport.clone(),
             routes: client.routes.clone(),

@@ -43,6 +43,7 @@ pub(crate) struct ConsumerSettings {
     pub(super) filter: MessageFilter,
     pub(super) wait_for_topic: bool,
     pub(super) ignores_members: bool,
+    pub(super) has_dead_letter_details: bool,
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
     pub(super) limits: Size,
@@ -73,6 +74,7 @@ impl ConsumerSettings {
             filter: MessageFilter::All,
             wait_for_topic: false,
             ignores_members: false,
+            has_dead_letter_details: false,
             poll_time: Duration::from_secs(15),
             limits: Size { messages: max_buffered, bytes: 16 << 20 },
             prefetch: Prefetch::Adaptive,

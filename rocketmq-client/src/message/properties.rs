@@ -79,6 +79,8 @@ pub(crate) const RETRY_TOPIC: &str = "RETRY_TOPIC";
 pub(crate) const FIRST_POP_TIME: &str = "1ST_POP_TIME";
 /// The property in which a retried message keeps the broker-assigned id of its original record.
 pub(crate) const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
+/// The property in which this client says why a message has become a dead letter.
+pub(crate) const DEAD_LETTER_REASON: &str = "DEAD_LETTER_REASON";
 /// The property for the region of the broker. Only brokers set it.
 pub(crate) const MSG_REGION: &str = "MSG_REGION";
 /// The property that is `false` if the broker wants no traces of the message.

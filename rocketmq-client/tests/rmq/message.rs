@@ -173,6 +173,8 @@ async fn nothing_is_resent_without_yes_or_from_an_incomplete_list() {
     assert_eq!(brokers.column("msg_id", "dlq list -g g --from 2020-01-01T00:00:00Z", 0, "").await, ids);
     assert_eq!(brokers.column("topic", "dlq list -g g --limit 1", 0, "broker-0 has more").await, ["t", "t"]);
     brokers.run("dlq list -g g --until 2020-01-01T00:00:00Z", 0, "no dead letters").await;
+    let listed = brokers.run("dlq list -g g", 0, "").await.out;
+    assert!(listed.contains(" REASON ") && listed.matches(" error ").count() == 3, "{listed}");
     let resend = "dlq resend -g g --mode group";
     let plan = brokers.run(resend, 1, "--yes").await.out;
     assert!(plan.contains("resend 3 to the group g only") && plan.contains(&ids[2]), "{plan}");

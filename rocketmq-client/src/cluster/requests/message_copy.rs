@@ -24,13 +24,14 @@ use crate::{
         compression::{COMPRESSION_BITS, Compression, compress},
         namespace::Namespace,
         properties::{
-            self, DELAY, DELAYS, DISPATCH, FIRST_POP_TIME, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS,
-            TIMER_DELIVER_MS, UNIQ_KEY,
+            self, DEAD_LETTER_REASON, DELAY, DELAYS, DISPATCH, FIRST_POP_TIME, ORIGIN_MESSAGE_ID,
+            RETRY_TOPIC, TIMER_DELAY_MS, TIMER_DELIVER_MS, UNIQ_KEY,
         },
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         received::ReceivedMessage,
     },
     protocol::{
+        code,
         consume::{receipt_handle::RetryFlag, send_back::SendBack, send_copy::SendCopy},
         operation,
         produce::send::SendRequest,
@@ -52,6 +53,8 @@ pub(crate) struct MessageCopy<'a> {
     original_topic: Cow<'a, str>,
     body: Bytes,
     sys_flag: i32,
+    /// The value of [`DEAD_LETTER_REASON`].
+    reason: Option<&'a str>,
 }
 
 /// Where a copy is stored.
@@ -93,10 +96,23 @@ impl<'a> MessageCopy<'a> {
         };
         let group = namespace.qualify(group);
         let original_topic = namespace.qualify(message.topic());
-        Some(Self { message, group, original_topic, body, sys_flag })
+        Some(Self {
+            message,
+            group,
+            original_topic,
+            body,
+            sys_flag,
+            reason: message.property(DEAD_LETTER_REASON),
+        })
     }
 
-    /// Sends the copy once to `broker`, which is at `peer`.
+    /// Replaces the reason of an earlier dead letter, if `reason` is given.
+    pub(crate) fn with_reason(self, reason: Option<&'a str>) -> Self {
+        Self { reason: reason.or(self.reason), ..self }
+    }
+
+    /// Sends the copy to `broker`, which is at `peer`. It is sent again only if it is too large with its
+    /// reason.
     pub(crate) async fn send(
         &self,
         transport: &Transport,
@@ -105,7 +121,32 @@ impl<'a> MessageCopy<'a> {
         target: CopyTarget,
         options: CallOptions,
     ) -> Result<(), OperationError> {
+        let mut reason = self.reason;
+        loop {
+            match self.send_once(transport, broker, peer, target, reason, options).await {
+                Err(error @ OperationError::Answer { code: code::MESSAGE_ILLEGAL, .. })
+                    if reason.is_some() && !is_locked_out(&error) =>
+                {
+                    reason = None;
+                }
+                sent => return sent,
+            }
+        }
+    }
+
+    async fn send_once(
+        &self,
+        transport: &Transport,
+        broker: &Arc<str>,
+        peer: &Peer,
+        target: CopyTarget,
+        reason: Option<&str>,
+        options: CallOptions,
+    ) -> Result<(), OperationError> {
         let mut request = self.request(broker, target);
+        if let Some(reason) = reason {
+            properties::push(request.send.properties.to_mut(), DEAD_LETTER_REASON, [reason]);
+        }
         // Version 4 diverts nothing, and would leave the property in the message.
         let is_guarded = matches!(target, CopyTarget::Retry { .. })
             && !operation::server_version(transport, peer, options).await?.lacks(Feature::TIMER);
@@ -205,7 +246,7 @@ async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
 }
 
 fn is_copied(property: &str) -> bool {
-    ![&DELAYS[..], &DISPATCH, &[UNIQ_KEY, RETRY_TOPIC, FIRST_POP_TIME], OF_THE_RECORD]
+    ![&DELAYS[..], &DISPATCH, &[UNIQ_KEY, RETRY_TOPIC, FIRST_POP_TIME, DEAD_LETTER_REASON], OF_THE_RECORD]
         .iter()
         .any(|names| names.contains(&property))
 }

@@ -6,9 +6,11 @@
 
 mod copy_brokers;
 mod policy;
+mod reason;
 mod sender;
 
 pub(crate) use self::{
     policy::{DelayLimit, RetryPolicy},
+    reason::{FailureKind, FailureReason},
     sender::{Destination, RetrySender},
 };

@@ -26,7 +26,7 @@ use crate::{
     consumer::{
         delivery::{
             handler::error::{FailureAction, HandlerError},
-            retry::Destination,
+            retry::{Destination, FailureKind, FailureReason},
         },
         error::SettleError,
     },
@@ -131,8 +131,12 @@ impl Fetched {
 
     /// Marks the message as failed. It is retried in place, or copied to the retry topic or the dead-letter
     /// queue.
-    pub(crate) async fn fail(mut self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
-        if !self.record_failure(reason) {
+    pub(crate) async fn fail(
+        mut self,
+        action: FailureAction,
+        reason: &FailureReason,
+    ) -> Result<(), SettleError> {
+        if !self.record_failure(&reason.text) {
             return Ok(());
         }
         let settings = &self.fetcher.settings;
@@ -165,7 +169,7 @@ impl Fetched {
     fn send<'a>(
         &'a mut self,
         destination: Destination,
-        reason: &'a str,
+        reason: &'a FailureReason,
     ) -> BoxFuture<'a, Result<(), SettleError>> {
         boxed(async move {
             let fetcher = Arc::clone(&self.fetcher);
@@ -173,7 +177,7 @@ impl Fetched {
             if self.read(|_| ()).is_none() {
                 return Ok(());
             }
-            if let Err(error) = fetcher.retries.send(&self.message, destination).await {
+            if let Err(error) = fetcher.retries.send(&self.message, destination, reason).await {
                 let (event, text) = (
                     "send_back_failed",
                     "a failed message could not be sent back to the broker, so it is repeated in place",
@@ -192,7 +196,7 @@ impl Fetched {
                     attempts = self.attempt(),
                     group = &*fetcher.group,
                     topic = &*topic,
-                    reason,
+                    reason = &*reason.text,
                     "a message was moved to the dead-letter queue"
                 );
             }
@@ -205,7 +209,7 @@ impl Fetched {
     pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
         match result {
             Ok(()) => _ = self.ack(),
-            Err(error) => self.fail(error.action(), &Excerpt::message(&error).to_string()).await?,
+            Err(error) => self.fail(error.action(), &FailureReason::error(&error)).await?,
         }
         Ok(())
     }
@@ -320,10 +324,10 @@ impl Fetched {
         let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
         let mut last = Self { message, fetcher, has_ended, traced: None, undeliverable: None, ..*self };
         // If no broker accepts the dead letter, `send` logs the error and retries the message in place.
-        self.fetcher
-            .client
-            .tasks
-            .spawn_to_end(async move { drop(last.send(Destination::DeadLetters, DROPPED).await) });
+        self.fetcher.client.tasks.spawn_to_end(async move {
+            let reason = FailureReason::new(FailureKind::Dropped, DROPPED);
+            drop(last.send(Destination::DeadLetters, &reason).await);
+        });
     }
 }
 

@@ -157,6 +157,7 @@ impl Fetcher {
         let group = Arc::clone(&topics[0].group);
         let ConsumerSettings { limits, prefetch, .. } = topics[0];
         let buffer = Buffer::new(settings.buffer_rules(&topics[0]));
+        let retries = RetrySender::new(Arc::clone(&client), &topics[0]);
         let is_broadcast = file.is_some();
         let store =
             Arc::new(OffsetStore::new(Arc::clone(&client), Arc::clone(&group), file, Some(Arc::new(this))));
@@ -184,7 +185,7 @@ impl Fetcher {
         Self {
             topics: topics.into_iter().map(topic).collect(),
             window: Arc::new(Window::new(buffer, limits, prefetch)),
-            retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
+            retries,
             failing: Arc::new(Semaphore::new(MAX_FAILING)),
             verified: VerifiedBrokers::default(),
             closing: client.tasks.shutdown_token(),

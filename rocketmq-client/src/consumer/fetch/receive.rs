@@ -41,6 +41,7 @@ use crate::{
                 supervisor::{Processed, Supervisor},
             },
             receive::{Batch, DeliverySource, Receiver},
+            retry::{FailureKind, FailureReason},
             state::DeliveryState,
             unreadable,
         },
@@ -308,7 +309,7 @@ impl Fetcher {
                     }
                     _ => FailureAction::RetryAfter(unreadable::RETRY_DELAY),
                 };
-                (action, ErrorChain::new(error).to_string())
+                (action, FailureReason::new(FailureKind::Unreadable, ErrorChain::new(error).to_string()))
             }
             Undeliverable::Unsubscribed(retry) => {
                 let reason =
@@ -319,7 +320,7 @@ impl Fetcher {
                     Some(retry),
                     &reason,
                 );
-                (FailureAction::Retry, reason)
+                (FailureAction::Retry, FailureReason::new(FailureKind::Unsubscribed, reason))
             }
         };
         if !ticket.is_message {
@@ -508,7 +509,7 @@ impl Supervisor for Fetcher {
             "handler_failed",
             "the handler has failed",
             Some(&delivery),
-            &failure.reason,
+            &failure.reason.text,
         );
         // The future is boxed to keep each worker's task small.
         Box::pin(fail_while_owned(delivery, failure.action(), &failure.reason)).await;
@@ -517,7 +518,7 @@ impl Supervisor for Fetcher {
 
 /// Fails `delivery`. If its queue is released meanwhile, the next owner receives the message anyway, so no
 /// copy is sent.
-async fn fail_while_owned(delivery: Fetched, action: FailureAction, reason: &str) {
+async fn fail_while_owned(delivery: Fetched, action: FailureAction, reason: &FailureReason) {
     let queue = queue_of(&delivery);
     tokio::select! {
         biased;

@@ -2,11 +2,12 @@
 
 use std::{fmt, ops::Deref, time::Duration};
 
-use rocketmq_transport::Excerpt;
-
 use crate::{
     consumer::{
-        delivery::handler::error::{FailureAction, HandlerError},
+        delivery::{
+            handler::error::{FailureAction, HandlerError},
+            retry::FailureReason,
+        },
         error::SettleError,
         fetch::delivery::Fetched,
     },
@@ -66,7 +67,7 @@ impl GroupDelivery {
     /// If the future is dropped, this member delivers the message again, and the broker may have a copy as
     /// well.
     pub async fn retry(self) -> Result<(), SettleError> {
-        self.0.fail(FailureAction::Retry, RETRIED).await
+        self.0.fail(FailureAction::Retry, &FailureReason::error(RETRIED)).await
     }
 
     /// Like [`retry`](Self::retry), but redelivers the message after `delay`, which is capped at 2 hours.
@@ -78,17 +79,17 @@ impl GroupDelivery {
     ///
     /// See [`retry`](Self::retry), also for cancel safety.
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
-        self.0.fail(FailureAction::RetryAfter(delay), RETRIED).await
+        self.0.fail(FailureAction::RetryAfter(delay), &FailureReason::error(RETRIED)).await
     }
 
-    /// Moves the message to the dead-letter queue `%DLQ%<group>`, and logs `reason`.
+    /// Moves the message to the dead-letter queue `%DLQ%<group>`, and logs `reason`. With
+    /// [`dead_letter_details`](crate::GroupConsumerBuilder::dead_letter_details), the letter has it too.
     ///
     /// # Errors
     ///
     /// See [`retry`](Self::retry), also for cancel safety.
     pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
-        let reason = Excerpt::message(reason).to_string();
-        self.0.fail(FailureAction::DeadLetter, &reason).await
+        self.0.fail(FailureAction::DeadLetter, &FailureReason::error(reason)).await
     }
 
     pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {

@@ -169,6 +169,13 @@ impl PopConsumerBuilder {
         self
     }
 
+    /// Adds the text of a failure to its dead letter. See
+    /// [`GroupConsumerBuilder::dead_letter_details`](crate::GroupConsumerBuilder::dead_letter_details).
+    pub const fn dead_letter_details(mut self) -> Self {
+        self.common.has_dead_letter_details = true;
+        self
+    }
+
     /// Sets the delay before a message is redelivered after its first failed attempt in
     /// [`PopConsumer::run`](crate::PopConsumer::run), its second, and so on. The last delay applies to all
     /// later attempts. Accepts 1 to 1,024 delays of at most 3 days each.

@@ -13,7 +13,7 @@ use std::{
 use crate::{
     consumer::delivery::{
         handler::error::FailureAction,
-        retry::{Destination, RetryPolicy},
+        retry::{Destination, FailureReason, RetryPolicy},
     },
     message::{properties::UNIQ_KEY, received::ReceivedMessage},
     runtime::sync::Mutex,
@@ -23,8 +23,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct DeadLetter {
     pub(super) message: ReceivedMessage,
-    /// Only logged, and not stored with the dead letter.
-    pub(super) reason: String,
+    pub(super) reason: FailureReason,
 }
 
 /// Applies the retry policy of a consumer. It remembers the messages that have failed in their last attempt

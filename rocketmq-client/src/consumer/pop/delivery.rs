@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::{Excerpt, RequestDeadline};
+use rocketmq_transport::RequestDeadline;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
@@ -29,6 +29,7 @@ use crate::{
                 error::{FailureAction, HandlerError},
                 report::{Handled, InProgress},
             },
+            retry::FailureReason,
             unsettled::{UnsettledMessage, UnsettledMessages},
         },
         error::SettleError,
@@ -178,11 +179,16 @@ impl Delivery {
     /// As for [`ack`](Self::ack).
     #[doc(alias("nack", "backoff"))]
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
-        self.fail(FailureAction::RetryAfter(delay), "the application has asked for another attempt").await
+        self.fail(
+            FailureAction::RetryAfter(delay),
+            &FailureReason::error("the application has asked for another attempt"),
+        )
+        .await
     }
 
     /// Copies the message to the dead-letter queue `%DLQ%<group>` and acks it, regardless of its attempt.
-    /// `reason` is logged, but not stored with the copy.
+    /// `reason` is logged, and is stored only with
+    /// [`dead_letter_details`](crate::PopConsumerBuilder::dead_letter_details).
     ///
     /// If the invisible time has already expired, the message is redelivered anyway. If this was also its
     /// last attempt, it is moved only at that redelivery.
@@ -201,8 +207,7 @@ impl Delivery {
     /// If the future is dropped, the message may be a dead letter, be delivered again, or both. It is not
     /// lost.
     pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
-        let reason = Excerpt::message(reason).to_string();
-        self.fail(FailureAction::DeadLetter, &reason).await
+        self.fail(FailureAction::DeadLetter, &FailureReason::error(reason)).await
     }
 
     /// Returns an unprocessed message to the broker, for immediate redelivery to any consumer of the group.
@@ -224,11 +229,15 @@ impl Delivery {
     /// Settles the message as for a handler that has returned `result`.
     pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
         let Err(error) = result else { return self.ack().await };
-        self.fail(error.action(), &Excerpt::message(&error).to_string()).await
+        self.fail(error.action(), &FailureReason::error(&error)).await
     }
 
     /// Marks the message as failed: the broker delivers it again after a delay, or it becomes a dead letter.
-    pub(super) async fn fail(&self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
+    pub(super) async fn fail(
+        &self,
+        action: FailureAction,
+        reason: &FailureReason,
+    ) -> Result<(), SettleError> {
         self.settler.deliveries.outcomes.add_failure(&self.message);
         let destination = self.settler.state.attempts.destination(&self.message, action);
         let outcome = Outcome::failed(&self.message, destination, reason);

@@ -178,7 +178,7 @@ impl Handlers {
                     "handler_failed",
                     "the handler has failed",
                     Some(delivery),
-                    &failure.reason,
+                    &failure.reason.text,
                 );
                 delivery.fail(failure.action(), &failure.reason).await
             }

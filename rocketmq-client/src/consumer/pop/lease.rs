@@ -12,7 +12,10 @@ use tokio::{sync::Notify, time::Instant};
 use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
     address::broker::BrokerAddress,
-    consumer::delivery::{handler::report::Counters, retry::Destination},
+    consumer::delivery::{
+        handler::report::Counters,
+        retry::{Destination, FailureReason},
+    },
     message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
     runtime::{
@@ -113,7 +116,11 @@ pub(super) enum Passage {
 
 impl Outcome {
     /// The outcome of a `message` that has failed for `reason`, and goes to `destination`.
-    pub(super) fn failed(message: &ReceivedMessage, destination: Destination, reason: &str) -> Self {
+    pub(super) fn failed(
+        message: &ReceivedMessage,
+        destination: Destination,
+        reason: &FailureReason,
+    ) -> Self {
         match destination {
             // The builder always sets delays, since brokers have none of their own for POP.
             Destination::Retry { delay, .. } => Self::Retry(delay.unwrap_or_default()),
@@ -121,8 +128,8 @@ impl Outcome {
         }
     }
 
-    pub(super) fn dead_letter(message: &ReceivedMessage, reason: &str) -> Self {
-        Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
+    pub(super) fn dead_letter(message: &ReceivedMessage, reason: &FailureReason) -> Self {
+        Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.clone() })])
     }
 
     /// Combines the outcomes of two messages of one record. `Retry` takes precedence over `Release`, then

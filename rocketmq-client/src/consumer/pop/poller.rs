@@ -33,7 +33,11 @@ use crate::{
     address::broker::BrokerAddress,
     compatibility::{Feature, ServerVersion},
     consumer::{
-        delivery::{handler::error::FailureAction, unreadable},
+        delivery::{
+            handler::error::FailureAction,
+            retry::{FailureKind, FailureReason},
+            unreadable,
+        },
         error::ReceiveError,
         flow::window::{Credit, Window},
         long_poll::{HOLD_INTERVAL, MAX_BATCH, millis, options_with, warn_if_queued},
@@ -298,12 +302,13 @@ impl Poller {
         let settler = &self.settler;
         let outcome = match message.unpack() {
             Ok(message) if settler.state.attempts.is_exhausted(&message) => {
-                Outcome::dead_letter(&message, "the application has not acked its last attempt")
+                let text = "the application has not acked its last attempt";
+                Outcome::dead_letter(&message, &FailureReason::new(FailureKind::Dropped, text))
             }
             Ok(message) => return Some(Delivery::new(message, lease, Arc::clone(settler))),
             Err(error) => {
                 self.report_unreadable(&error);
-                let reason = ErrorChain::new(&error).to_string();
+                let reason = FailureReason::new(FailureKind::Unreadable, ErrorChain::new(&error).to_string());
                 let header = error.header()?;
                 let action = FailureAction::RetryAfter(unreadable::RETRY_DELAY);
                 Outcome::failed(header, settler.state.attempts.destination(header, action), &reason)

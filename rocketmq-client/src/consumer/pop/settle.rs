@@ -35,7 +35,7 @@ use crate::{
     consumer::{
         delivery::{
             handler::message_log::MessageLog,
-            retry::{Destination, RetrySender},
+            retry::{Destination, FailureKind, FailureReason, RetrySender},
             state::DeliveryState,
         },
         error::SettleError,
@@ -192,7 +192,8 @@ impl Settler {
             };
             match self.retries.send_to_pop(&message, delay, next_attempt).await {
                 Err(error) if is_rejection(error.error()) => {
-                    let reason = format!("it is part of a batch record, and its retry was refused: {error}");
+                    let text = format!("it is part of a batch record, and its retry was refused: {error}");
+                    let reason = FailureReason::new(FailureKind::RetryRefused, text);
                     self.copy_dead_letters(&[Arc::new(DeadLetter { message, reason })]).await?;
                 }
                 sent => sent?,
@@ -264,7 +265,7 @@ impl Settler {
         for letter in letters {
             let DeadLetter { message, reason } = &**letter;
             let message_id = &*Excerpt::name(message.message_id()).into_cow();
-            if let Err(error) = self.retries.send(message, Destination::DeadLetters).await {
+            if let Err(error) = self.retries.send(message, Destination::DeadLetters, reason).await {
                 let certainty = error.certainty().as_str();
                 tracing::warn!(
                     event = "dead_letter_failed", group = &*self.group, topic = &*self.topic, message_id,
@@ -283,7 +284,7 @@ impl Settler {
                 attempts,
                 group,
                 topic,
-                reason,
+                reason = &*reason.text,
                 "a message was moved to the dead-letter queue"
             );
         }

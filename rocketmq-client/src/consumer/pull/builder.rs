@@ -102,6 +102,13 @@ impl PullConsumerBuilder {
         self
     }
 
+    /// Adds the text of a failure to its dead letter. See
+    /// [`GroupConsumerBuilder::dead_letter_details`](crate::GroupConsumerBuilder::dead_letter_details).
+    pub const fn dead_letter_details(mut self) -> Self {
+        self.settings.has_dead_letter_details = true;
+        self
+    }
+
     /// Sets how long a handler may take before [`run`](crate::PullConsumer::run) cancels it and counts its
     /// message as failed. Default 15 minutes. [`Duration::MAX`] disables the timeout.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {

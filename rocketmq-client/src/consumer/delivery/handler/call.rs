@@ -13,7 +13,7 @@ use super::{
     supervisor::{HandlerFailure, PANICKED, Processed, Supervisor},
     timer::HandlerTimer,
 };
-use crate::observe::SenderContext;
+use crate::{consumer::delivery::retry::FailureKind, observe::SenderContext};
 
 /// A handler before its first poll.
 pub(crate) struct Call<F> {
@@ -52,12 +52,12 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
                 Some(result) => result.map_err(HandlerFailure::new),
                 None => {
                     let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);
-                    Err(HandlerFailure::without_choice(reason))
+                    Err(HandlerFailure::without_choice(FailureKind::Timeout, reason))
                 }
             })
         };
         // A panic of a hook around the handler counts as a panic of the handler.
         let caught = AssertUnwindSafe(processed).catch_unwind().await;
-        caught.unwrap_or_else(|_| Some(Err(HandlerFailure::without_choice(PANICKED))))
+        caught.unwrap_or_else(|_| Some(Err(HandlerFailure::without_choice(FailureKind::Panic, PANICKED))))
     }
 }

@@ -24,7 +24,9 @@ use super::{
     timer::HandlerTimer,
 };
 use crate::{
-    consumer::delivery::receive::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext,
+    consumer::delivery::{receive::RECEIVER_WAIT, retry::FailureReason},
+    message::received::ReceivedMessage,
+    observe::SenderContext,
     runtime::sync::Mutex,
 };
 
@@ -269,8 +271,10 @@ where
         let len = if keys.is_empty() { len } else { named[0].index + 1 };
         let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
         for NamedFailure { index, action, reason } in named.iter().filter(|failure| failure.index < len) {
-            outcomes[*index] =
-                Some(Err(HandlerFailure { reason: reason.clone(), choice: Choice::of(*action) }));
+            outcomes[*index] = Some(Err(HandlerFailure {
+                reason: FailureReason::error(reason),
+                choice: Choice::of(*action),
+            }));
         }
         self.conclude(outcomes.iter()).await;
         self.take_back(&keys);

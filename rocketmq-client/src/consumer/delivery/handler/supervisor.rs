@@ -10,7 +10,13 @@ use super::{
     message_log::{as_error, describe_error},
     report::{Counters, InProgress},
 };
-use crate::{consumer::delivery::state::DeliveryState, message::received::ReceivedMessage};
+use crate::{
+    consumer::delivery::{
+        retry::{FailureKind, FailureReason},
+        state::DeliveryState,
+    },
+    message::received::ReceivedMessage,
+};
 
 /// Keeps messages reserved while their handler runs, and settles them afterwards.
 pub(crate) trait Supervisor: Send + Sync + 'static {
@@ -75,8 +81,8 @@ pub(crate) type Processed = Option<Result<(), HandlerFailure>>;
 
 /// Why a handler has not processed its messages. An error, a panic and a timeout differ only in these values.
 pub(crate) struct HandlerFailure {
-    /// The text of the error with its causes.
-    pub(crate) reason: String,
+    /// Its text is that of the error with its causes.
+    pub(crate) reason: FailureReason,
     pub(super) choice: Choice,
 }
 
@@ -86,12 +92,12 @@ impl HandlerFailure {
             Some(error) => error.choice().clone(),
             None => as_error(&error).map_or_else(|| choice_in(&error), choice_in_chain),
         };
-        Self { reason: describe_error(&error), choice }
+        Self { reason: FailureReason::new(FailureKind::Error, describe_error(&error)), choice }
     }
 
     /// A failure for which the handler has made no choice, such as a panic.
-    pub(super) fn without_choice(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), choice: Choice::NONE }
+    pub(super) fn without_choice(kind: FailureKind, text: impl Into<String>) -> Self {
+        Self { reason: FailureReason::new(kind, text), choice: Choice::NONE }
     }
 
     pub(crate) const fn action(&self) -> FailureAction {

@@ -14,7 +14,10 @@ use std::{
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Certainty, Excerpt, Peer, Transport};
 
-use super::copy_brokers::{copy_brokers, readable_queues};
+use super::{
+    copy_brokers::{copy_brokers, readable_queues},
+    reason::FailureReason,
+};
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
@@ -29,7 +32,7 @@ use crate::{
         routes::Routes,
         time_limit::TimeLimit,
     },
-    consumer::error::SettleError,
+    consumer::{error::SettleError, settings::ConsumerSettings},
     core::ClientCore,
     error::operation::OperationError,
     message::{queue::RETRY_PREFIX, received::ReceivedMessage},
@@ -46,6 +49,8 @@ pub(crate) struct RetrySender {
     group: Arc<str>,
     retry_topic: Arc<str>,
     limit: TimeLimit,
+    /// Whether dead letters get the text of their failure.
+    has_details: bool,
     unchecked_warning: Once,
 }
 
@@ -74,12 +79,14 @@ impl Destination {
 }
 
 impl RetrySender {
-    pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>) -> Self {
+    pub(crate) fn new(client: Arc<ClientCore>, settings: &ConsumerSettings) -> Self {
+        let group = Arc::clone(&settings.group);
         Self {
             transport: client.transport.clone(),
             routes: client.routes.clone(),
             windows: client.for_consumers.copy_windows.clone(),
             retry_topic: format!("{RETRY_PREFIX}{group}").into(),
+            has_details: settings.has_dead_letter_details,
             unchecked_warning: Once::new(),
             limit: TimeLimit::Silence,
             group,
@@ -98,8 +105,9 @@ impl RetrySender {
         &'a self,
         message: &'a ReceivedMessage,
         to: Destination,
+        reason: &'a FailureReason,
     ) -> BoxFuture<'a, Result<(), SettleError>> {
-        boxed(self.store(message, to))
+        boxed(self.store(message, to, reason))
     }
 
     /// Stores a copy that the POP consumers of the group receive after `delay`, as attempt `next_attempt`.
@@ -109,10 +117,15 @@ impl RetrySender {
         delay: Duration,
         next_attempt: u32,
     ) -> BoxFuture<'a, Result<(), SettleError>> {
-        boxed(self.copy(message, CopyTarget::PopRetry { delay, next_attempt }))
+        boxed(self.copy(message, CopyTarget::PopRetry { delay, next_attempt }, None))
     }
 
-    async fn store(&self, message: &ReceivedMessage, to: Destination) -> Result<(), SettleError> {
+    async fn store(
+        &self,
+        message: &ReceivedMessage,
+        to: Destination,
+        reason: &FailureReason,
+    ) -> Result<(), SettleError> {
         let target = match to.retry(message) {
             Some((delay_level, _)) => CopyTarget::Retry { delay_level },
             None => CopyTarget::DeadLetters,
@@ -123,7 +136,8 @@ impl RetrySender {
             // can take a retry.
             drop(self.routes.whole(&self.retry_topic, self.limit, &|_| false).await);
         }
-        let Err(error) = self.copy(message, target).await else { return Ok(()) };
+        let reason = (target == CopyTarget::DeadLetters).then(|| reason.to_property(self.has_details));
+        let Err(error) = self.copy(message, target, reason.as_deref()).await else { return Ok(()) };
         if MessageCopy::is_possible(message) && !is_refusal(error.error()) {
             // A send-back would not help with a busy or unreachable broker.
             return Err(error);
@@ -217,7 +231,12 @@ impl RetrySender {
     }
 
     /// Sends a copy to one broker after the other, until one confirms it.
-    async fn copy(&self, message: &ReceivedMessage, target: CopyTarget) -> Result<(), SettleError> {
+    async fn copy(
+        &self,
+        message: &ReceivedMessage,
+        target: CopyTarget,
+        reason: Option<&str>,
+    ) -> Result<(), SettleError> {
         let own = message.queue().shared_broker();
         let no_queues = || {
             SettleError::new(OperationError::NoRetryQueues { broker: Arc::clone(own) }, Certainty::Refused)
@@ -236,7 +255,7 @@ impl RetrySender {
                     .map_err(SettleError::not_sent)?;
                 // Built while holding the permit, because each compression occupies a thread.
                 let copy = MessageCopy::new(message, &self.group, self.routes.namespace()).await;
-                let copy = copy.ok_or_else(|| SettleError::not_sent(no_body()))?;
+                let copy = copy.ok_or_else(|| SettleError::not_sent(no_body()))?.with_reason(reason);
                 let sent = self.copy_to(&copy, broker, topic, target).await;
                 permit.end(sent.as_ref().err().map(SettleError::error));
                 sent

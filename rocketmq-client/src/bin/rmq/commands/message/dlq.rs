@@ -130,11 +130,13 @@ fn listing(letters: &[ReceivedMessage], format: MessageFormatArgs) -> Vec<u8> {
         }
         let [broker, id, topic] = [letter.queue().broker(), letter.message_id(), letter.topic()]
             .map(|name| Excerpt::name(name).to_string());
-        vec![time(letter.stored_at()), broker, letter.queue_offset().to_string(), id, topic, body]
+        let reason = Excerpt::text(letter.property("DEAD_LETTER_REASON").unwrap_or("-")).to_string();
+        vec![time(letter.stored_at()), broker, letter.queue_offset().to_string(), id, topic, reason, body]
     };
     match format.output {
         OutputFormat::Text => {
-            table(&["SINCE", "BROKER", "OFFSET", "ID", "TOPIC", "BODY"], letters.iter().map(row)).into_bytes()
+            table(&["SINCE", "BROKER", "OFFSET", "ID", "TOPIC", "REASON", "BODY"], letters.iter().map(row))
+                .into_bytes()
         }
         OutputFormat::Json => letters.iter().flat_map(|letter| line(letter, format)).collect(),
     }
