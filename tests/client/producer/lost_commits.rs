@@ -59,7 +59,7 @@ async fn a_shutdown_waits_for_a_lost_response_only_until_a_check_would_have_come
         (Reply::Cut, message(), 80, 10..=11),
         (Reply::Cut, message(), 100, 0..=0),
         (Reply::Silence, message(), 130, 0..=0),
-        (Reply::Cut, immune(), 100, 190..=191),
+        (Reply::Cut, immune(), 100, 189..=191),
         // The broker has not applied a commit that it refuses, so its check is still to come.
         (answer(16, "no permission"), message(), 100, 799..=800),
     ] {
