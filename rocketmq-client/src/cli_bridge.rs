@@ -9,6 +9,7 @@ mod ordered_sender;
 mod placed_message;
 pub(crate) mod protocol;
 pub mod retries;
+mod running_members;
 mod scan;
 pub mod table;
 pub mod wrap;
@@ -20,14 +21,13 @@ pub use self::{
     groups::has_group,
     ordered_sender::OrderedSender,
     placed_message::{PlacedMessage, keep_stored_bodies},
+    running_members::{ConsumerKind, MemberKind, RunningMembers},
     scan::{ReadAhead, is_filtered_exactly, scan},
 };
-pub use crate::consumer::members::visit::{MemberKind, RunningMembers, Visitor};
 use crate::{
     admin::{Admin, AdminError, BrokerOutcome, FoundMessages},
     client::Client,
     compatibility::Feature,
-    consumer::members::visit,
     observe::command,
     offsets::Offsets,
     protocol::consume::pull,
@@ -95,7 +95,7 @@ pub async fn other_members(
     topics: &[String],
     timeout: Duration,
 ) -> Vec<String> {
-    visit::list(&client.0, group, topics, timeout).await.into_keys().collect()
+    running_members::list(&client.0, group, topics, timeout).await.into_keys().collect()
 }
 
 /// The version-dependent broker features that `rmq doctor` reports, each with the release that introduced it.

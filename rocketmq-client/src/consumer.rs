@@ -15,7 +15,7 @@ mod api;
 mod delivery;
 mod error;
 mod fetch;
-mod filter;
+pub(crate) mod filter;
 mod flow;
 mod group;
 mod long_poll;

@@ -6,6 +6,7 @@ pub(crate) mod conflicts;
 #[cfg(feature = "slow")]
 mod expired_messages;
 mod failed_messages;
+mod frozen_members;
 mod lag;
 mod lost_messages;
 mod neighbours;

@@ -8,6 +8,7 @@ mod schedules {
     mod key_schedules;
     mod overload_schedules;
     mod pipeline_schedules;
+    mod tag_schedules;
 }
 #[expect(dead_code, reason = "the other tests of the client use the rest")]
 mod support;

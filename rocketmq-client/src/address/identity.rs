@@ -24,9 +24,11 @@ impl Identity {
         self.unique_id(NO_SHARE)
     }
 
-    /// A unique id for a member that takes a share of the queues: `address@instance#number@handover`.
-    pub(crate) fn member_id(&self) -> String {
-        self.unique_id(HANDOVER)
+    /// A unique id for a member that takes a share of the queues: `address@instance#number-digest@handover`.
+    /// The `digest` is that of its subscriptions. It follows the random number, so that it does not affect
+    /// the order of the members.
+    pub(crate) fn member_id(&self, digest: u64) -> String {
+        self.unique_id(&format!("-{digest:016x}{HANDOVER}"))
     }
 
     /// Named instances get a random number too: two members with the same id would claim the same queues, and
@@ -39,6 +41,12 @@ impl Identity {
 /// Whether the member with this id releases a queue only after its last commit.
 pub(crate) fn hands_over(client_id: &str) -> bool {
     client_id.ends_with(HANDOVER)
+}
+
+/// The digest of the subscriptions of the member with this id. Only group members since 0.3.0 have one.
+pub(crate) fn digest_in(client_id: &str) -> Option<u64> {
+    let (_, unique) = client_id.strip_suffix(HANDOVER)?.rsplit_once('#')?;
+    u64::from_str_radix(unique.split_once('-')?.1, 16).ok()
 }
 
 /// Whether the member with this id is a consumer of this crate.

@@ -144,8 +144,8 @@ pub enum ReceiveError {
         /// The hook's error message, or how long the hook has been running.
         reason: Arc<str>,
     },
-    /// The consumer reads nothing of a topic, because it would take messages from another member of its
-    /// group. It continues by itself once that member has left. Only the
+    /// A topic or one of its queues waits, because the consumer would take messages from another member of
+    /// its group. It continues by itself once that member has left. Only the
     /// [status](crate::ConsumerStatus::conflicts) has this error.
     #[error("{topic} is not read because of the member {}: {reason}", Excerpt::text(member))]
     #[non_exhaustive]

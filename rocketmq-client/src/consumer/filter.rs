@@ -48,7 +48,7 @@ impl MessageFilter {
     }
 
     /// Returns the expression type and the expression in wire format.
-    pub(super) fn expression(&self) -> (&'static str, Cow<'_, str>) {
+    pub(crate) fn expression(&self) -> (&'static str, Cow<'_, str>) {
         match self {
             Self::All => ("TAG", Cow::Borrowed("*")),
             Self::Tags(tags) => ("TAG", Cow::Owned(tags.join(" || "))),

@@ -46,6 +46,7 @@ mod handler;
 mod lease;
 mod load;
 mod main_task;
+mod members;
 mod ordered;
 mod poller;
 mod progress;
@@ -82,6 +83,7 @@ use self::{
     buffer::LeaseBuffer,
     dead_letters::AttemptLimit,
     handler::Handlers,
+    members::MemberTask,
     poller::{PollSettings, Poller},
     progress::AllProgress,
     receive::PopShared,
@@ -110,7 +112,7 @@ use super::{
         store::OffsetStore,
     },
     status::{
-        monitor::ConsumerMonitor,
+        monitor::{ConsumerMonitor, START_TIMEOUT},
         snapshot::{ConsumerState, ConsumerStatus},
     },
 };
@@ -208,6 +210,7 @@ impl PopConsumerBuilder {
         let shared = Arc::new(PopShared {
             starts: Arc::new(self.starts(&poller)),
             handlers: Arc::new(Handlers::new(poller.clone(), context, self.on_expired, self.order)),
+            members: Arc::new(MemberTask::new(&self.client, &subscription, &poller)),
             client: self.client,
             subscription,
             poller,
@@ -281,6 +284,9 @@ impl PopConsumer {
     /// group. The group then receives every message sent afterwards. No messages are requested yet, so no
     /// invisible time starts.
     ///
+    /// It also waits until the other members have said how they read, so that the [status](Self::status)
+    /// shows whether the consumer has to wait for one. That wait ends 10 s after the call, without an error.
+    ///
     /// The call is optional. Without it, a new group gets its positions some time after the first
     /// [`receive`](Self::receive) has begun.
     ///
@@ -296,9 +302,14 @@ impl PopConsumer {
     ///
     /// Cancel safe.
     pub async fn start(&self) -> Result<(), ReceiveError> {
-        let PopShared { client, poller, starts, .. } = &*self.0;
+        let PopShared { client, poller, starts, members, .. } = &*self.0;
         client.ensure_running();
-        let started = starts.start(&poller.monitor);
+        let deadline = Instant::now() + START_TIMEOUT;
+        let started = async {
+            starts.start(&poller.monitor).await?;
+            members.decided(deadline).await;
+            Ok(())
+        };
         poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
     }
 

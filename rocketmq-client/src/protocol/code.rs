@@ -141,6 +141,8 @@ pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
 pub(crate) const INVALID_PARAMETER: Code = Code(29);
 /// The consumer group has no members.
 pub(crate) const CONSUMER_NOT_ONLINE: Code = Code(206);
+/// A member has not responded to a request that the broker has passed on.
+pub(crate) const CONSUME_MSG_TIMEOUT: Code = Code(207);
 /// The acked offset is outside the queue.
 pub(crate) const NO_MESSAGE: Code = Code(208);
 /// The broker is already holding too many long polls.

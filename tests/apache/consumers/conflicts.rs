@@ -40,10 +40,9 @@ async fn a_member_with_fewer_tags_skips_nothing_of_one_that_has_joined_before_or
         }
         let handled = run(&case.started(narrow.clone()).await);
         case.started(wide.clone()).await;
-        // A POP request that the broker is holding cannot be taken back.
-        let is_idle = || case.kind != Kind::Pop || narrow.status().brokers.is_empty();
-        let waited = timeout(BUDGET, eventually(|| conflict(&narrow).filter(|_| is_idle()).ok_or(()))).await;
+        has_noticed(&case, &narrow).await;
         let sent = send_tagged(&case.client(), &case.name, &["A", "B"]).await;
+        let waited = timeout(BUDGET, eventually(|| conflict(&narrow).ok_or(()))).await;
         sleep(2 * SECOND).await;
         let is_ready = narrow.status().is_ready();
         narrow.shutdown(BUDGET).await;
@@ -62,14 +61,20 @@ async fn members_with_disjoint_tags_both_wait_until_one_leaves() {
         let members = [consumer(&case, "A"), consumer(&case, "B")];
         let handled = members.each_ref().map(run);
         for member in &members {
-            let is_idle = || case.kind != Kind::Pop || member.status().brokers.is_empty();
-            eventually(|| conflict(member).filter(|_| is_idle()).ok_or(&case.name)).await;
+            case.started(member.clone()).await;
+        }
+        for member in &members {
+            has_noticed(&case, member).await;
+        }
+        let sent = send_tagged(&case.client(), &case.name, &["B"]).await;
+        send_tagged(&case.client(), &case.name, &["A"]).await;
+        for member in &members {
+            eventually(|| conflict(member).ok_or(&case.name)).await;
         }
         let lines = log.with_event("members_exclude_each_other");
         let named =
             lines.iter().filter(|line| line.fields["group"] == case.name).map(|line| &line.fields["member"]);
         assert_eq!(BTreeSet::from_iter(named).len(), 2, "{lines:?}");
-        let sent = send_tagged(&case.client(), &case.name, &["B"]).await;
         sleep(SECOND).await;
         let [first, second] = members;
         first.shutdown(BUDGET).await;
@@ -103,6 +108,78 @@ async fn equal_filters_disjoint_queues_and_members_behind_the_proxy_wait_for_nob
     });
     tokio::join!(spelled, apart, behind_proxy);
     assert!(log.with_event("consumer_waits_for_member").is_empty());
+}
+
+#[tokio::test]
+async fn a_change_of_tags_stops_no_message_that_every_member_wants() {
+    let log = LogSink::install();
+    let versions = [(cluster_for_consumers(), "common"), (cluster_of_version_four(), "common-4")];
+    let all = versions.into_iter().flat_map(|(cluster, name)| cases(cluster, name, 2, Kind::PULLING));
+    for_all(all, async |case| {
+        assert_all_received(&case, [consumer(&case, "A || B || C"), consumer(&case, "A || B || D")]).await;
+    })
+    .await;
+    assert!(log.with_event("members_exclude_each_other").is_empty());
+}
+
+#[tokio::test]
+async fn members_with_different_tags_lose_nothing_behind_the_proxy() {
+    let (cluster, proxy) = proxied();
+    let orders = [("widened", [0, 1]), ("narrowed", [1, 0])];
+    let all = orders.map(|(name, order)| (cases(cluster, name, 2, &[Kind::Group]).remove(0), order));
+    for_all(all, async |(case, order)| {
+        // The proxy announces no new member, so the others find it in their next list.
+        let members = ["A", "A || B"].map(|tags| {
+            let builder = client_at(proxy).group_consumer(&*case.name).rebalance_interval(SECOND);
+            let builder = builder.subscribe(&*case.name, tags.parse().unwrap());
+            AnyConsumer::Group(builder.start(QueuePosition::Earliest).build().unwrap())
+        });
+        for index in order {
+            case.started(members[index].clone()).await;
+        }
+        let handled = members.each_ref().map(run);
+        let missing = |sent: &BTreeSet<String>| {
+            let is_missing = |id: &&String| handled.iter().all(|ids| !ids.lock().unwrap().contains(*id));
+            match sent.iter().filter(is_missing).count() {
+                0 => Ok(()),
+                count => Err(format!("{count} of {} are missing in {}", sent.len(), case.name)),
+            }
+        };
+        has_noticed(&case, &members[0]).await;
+        let common = send_tagged(&case.client(), &case.name, &["A"]).await;
+        eventually(|| missing(&common)).await;
+        assert_eq!(conflict(&members[0]), None);
+        let sent = send_tagged(&case.client(), &case.name, &["A", "B", "A", "B"]).await;
+        sleep(3 * SECOND).await;
+        members[0].shutdown(BUDGET).await;
+        eventually(|| missing(&sent)).await;
+        members[1].shutdown(BUDGET).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn java_keeps_its_filter_beside_a_member_with_fewer_tags_and_after_it() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let name = "java-keeps-filter";
+        // Java's id sorts first, so its share does not change, which would renew its filter.
+        cluster.create_topic(name, 1).unwrap();
+        let java = java_member(cluster, name, &[name, "A||B"]);
+        let assert_received = async |when: &str| {
+            let sent = send_tagged(&client(cluster), name, &["B", "B"]).await;
+            eventually(|| match sent.iter().filter(|id| !java.lines().contains(*id)).count() {
+                0 => Ok(()),
+                count => Err(format!("{count} of 20 are missing {when} our member")),
+            })
+            .await;
+        };
+        assert_received("before").await;
+        let member =
+            started(client(cluster).group_consumer(name).subscribe(name, "A".parse().unwrap())).await;
+        assert_received("beside").await;
+        member.shutdown(BUDGET).await;
+        assert_received("after").await;
+    }
 }
 
 #[tokio::test]
@@ -168,6 +245,18 @@ async fn rmq_refuses_to_make_a_service_wait_or_to_take_its_messages() {
         service.shutdown(BUDGET).await;
     })
     .await;
+}
+
+/// Waits until `consumer` knows of the member with other tags that has started.
+async fn has_noticed(case: &Case, consumer: &AnyConsumer) {
+    if case.kind == Kind::Pop {
+        // A POP request that the broker is holding cannot be taken back.
+        eventually(|| conflict(consumer).filter(|_| consumer.status().brokers.is_empty()).ok_or(&case.name))
+            .await;
+    } else {
+        // Nothing shows it until a message is disputed.
+        sleep(4 * SECOND).await;
+    }
 }
 
 /// Why `consumer` waits for another member.

@@ -1,5 +1,9 @@
 //! When a consumer waits for another member of its group, and how often it asks.
 
+mod questions;
+mod queues;
+mod versions;
+
 use std::time::Duration;
 
 use rocketmq_client::{Bottleneck, Client, MessageFilter, QueuePosition, ReceiveError, StartPosition};
@@ -9,7 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::support::{
-    group_brokers::RUNNING_INFO,
+    group_brokers::{PullResponses, RUNNING_INFO},
     group_network::{Cluster, Fault, GROUP, Host, within},
     network::{MEMBERS, POP},
     values::{MINUTE, SECOND, queue},
@@ -55,16 +59,25 @@ fn run(consumer: AnyConsumer) -> AnyConsumer {
     consumer
 }
 
-/// Four queues with one message each. The messages have no tag, so a filter skips them.
+/// Four queues with one message each, which has the tag `B`.
 fn cluster() -> Cluster {
-    let cluster = Cluster::with(4, 1);
+    let cluster = Cluster::with(4, 0);
+    (0..4).for_each(|id| store(&cluster, id, &["B"]));
     cluster.brokers().allows_skips = true;
     cluster
+}
+
+/// Stores a message with each of `tags` in the queue `id`.
+fn store(cluster: &Cluster, id: u32, tags: &[&str]) {
+    for tag in tags {
+        cluster.brokers().send(&queue(id), "key").tag = Some((*tag).into());
+    }
 }
 
 /// Adds a member that responds with `report`.
 fn join(cluster: &Cluster, id: &str, report: String) {
     let mut brokers = cluster.brokers();
+    brokers.other_members.retain(|known| known != id);
     brokers.other_members.push(id.into());
     brokers.reports.insert(id.into(), report);
     brokers.notify("a");
@@ -93,9 +106,9 @@ fn waits(consumer: &AnyConsumer) -> bool {
     !consumer.status().conflicts.is_empty()
 }
 
-/// Whether a broker has sent any message within `time`.
-async fn is_served_within(cluster: &Cluster, time: Duration) -> bool {
-    within(time, || cluster.brokers().served > 0).await
+/// Whether a broker sends a message within `time`, and `consumer` does not wait in front of it.
+async fn reads_within(cluster: &Cluster, consumer: &AnyConsumer, time: Duration) -> bool {
+    within(time, || cluster.brokers().served > 0 && !waits(consumer)).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,13 +132,14 @@ async fn a_consumer_waits_exactly_if_another_member_provably_wants_what_it_would
             join(&cluster, "java", push_report(language, theirs, "mqPopTable"));
             let (_, consumer) = running(&cluster, kind, ours);
             let time = if is_conflict { 50 * SECOND } else { SECOND / 10 };
-            assert_eq!(is_served_within(&cluster, time).await, !is_conflict, "{case}");
+            assert_eq!(reads_within(&cluster, &consumer, time).await, !is_conflict, "{case}");
             assert_eq!(waits(&consumer), is_conflict, "{case}");
             let lines = ["consumer_waits_for_member", "members_exclude_each_other", "members_inconsistent"];
             let is_sql = ours.starts_with("sql") || language == "SQL92";
             let expected = [is_conflict && theirs != "B", theirs == "B", is_sql && !is_conflict];
             assert_eq!(lines.map(|event| log.with_event(event).len()), expected.map(usize::from), "{case}");
             consumer.shutdown(MINUTE).await;
+            assert!(!is_conflict || (0..4).all(|id| cluster.committed(id) == 0), "{case}");
         }
     }
 }
@@ -145,9 +159,9 @@ async fn a_waiting_consumer_is_ready_says_why_and_outlasts_a_reconnection_of_the
         leave(&cluster);
         sleep(3 * SECOND).await;
         join(&cluster, "java", popping("A||B"));
-        assert!(!is_served_within(&cluster, MINUTE).await, "{kind:?}");
+        assert!(!reads_within(&cluster, &consumer, MINUTE).await, "{kind:?}");
         leave(&cluster);
-        assert!(is_served_within(&cluster, 10 * SECOND).await && !waits(&consumer), "{kind:?}");
+        assert!(reads_within(&cluster, &consumer, 10 * SECOND).await && !waits(&consumer), "{kind:?}");
     }
 }
 
@@ -155,11 +169,13 @@ async fn a_waiting_consumer_is_ready_says_why_and_outlasts_a_reconnection_of_the
 async fn a_pull_that_is_held_when_the_wait_begins_moves_no_offset() {
     for kind in [Kind::Group, Kind::Pull] {
         let cluster = cluster();
+        cluster.brokers().responses = PullResponses::Apache;
         let (_, consumer) = running(&cluster, kind, "A");
         sleep(5 * SECOND).await;
         join(&cluster, "java", popping("A||B"));
+        sleep(SECOND).await;
+        store(&cluster, 0, &["B"; 3]);
         assert!(within(SECOND, || waits(&consumer)).await, "{kind:?}");
-        cluster.fill(&queue(0), 3);
         sleep(MINUTE).await;
         assert_eq!(cluster.committed(0), 1, "{kind:?}");
     }
@@ -171,11 +187,11 @@ async fn only_unordered_pop_waits_for_a_member_that_pulls_and_then_for_its_held_
         let cluster = cluster();
         join(&cluster, "java", push_report("TAG", "*", "mqTable"));
         let (_, consumer) = running(&cluster, kind, "*");
-        assert_eq!(is_served_within(&cluster, MINUTE).await, kind != Kind::Pop, "{kind:?}");
+        assert_eq!(reads_within(&cluster, &consumer, MINUTE).await, kind != Kind::Pop, "{kind:?}");
         if kind == Kind::Pop {
             leave(&cluster);
-            assert!(!is_served_within(&cluster, 35 * SECOND).await);
-            assert!(is_served_within(&cluster, 5 * SECOND).await && !waits(&consumer));
+            assert!(!reads_within(&cluster, &consumer, 35 * SECOND).await);
+            assert!(reads_within(&cluster, &consumer, 5 * SECOND).await && !waits(&consumer));
         }
     }
 }
@@ -207,8 +223,8 @@ async fn members_that_do_not_use_the_offsets_or_do_not_report_their_filter_make_
         for report in [&*broadcasting, &without_queues, &popping("*").replace("orders", "other"), "["] {
             let cluster = cluster();
             join(&cluster, "java", String::from(report));
-            running(&cluster, kind, "A");
-            assert!(is_served_within(&cluster, SECOND / 10).await, "{kind:?}: {report}");
+            let (_, consumer) = running(&cluster, kind, "A");
+            assert!(reads_within(&cluster, &consumer, SECOND / 10).await, "{kind:?}: {report}");
         }
     }
 }
@@ -241,9 +257,10 @@ async fn a_server_that_refuses_the_questions_delays_nothing_and_one_that_ignores
         for code in [RUNNING_INFO, MEMBERS].into_iter().take(if kind == Kind::Group { 1 } else { 2 }) {
             let cluster = cluster();
             (0..10).for_each(|number| join(&cluster, &format!("java-{number}"), popping("*")));
-            running(&cluster, kind, "A").0.fail(code, fault);
+            let (host, consumer) = running(&cluster, kind, "A");
+            host.fail(code, fault);
             let limit = if matches!(fault, Fault::Lose) { 13 * SECOND } else { SECOND / 10 };
-            assert!(is_served_within(&cluster, limit).await, "{kind:?}, {code}, {fault:?}");
+            assert!(reads_within(&cluster, &consumer, limit).await, "{kind:?}, {code}, {fault:?}");
         }
     }
 }
@@ -259,10 +276,12 @@ async fn silent_members_are_asked_one_at_a_time_and_rarely_until_they_respond() 
         assert!(within(MINUTE, || host.seen(RUNNING_INFO).len() == asked).await);
         assert!(began.elapsed() >= (asked as u32 - 1) * 5 * SECOND);
     }
-    sleep(45 * SECOND).await;
+    sleep(40 * SECOND).await;
     assert_eq!(host.seen(RUNNING_INFO).len(), 3);
     host.heal();
-    assert!(within(2 * MINUTE, || waits(&consumer)).await);
+    sleep(2 * MINUTE).await;
+    store(&cluster, 0, &["B"]);
+    assert!(within(SECOND, || waits(&consumer)).await);
 }
 
 #[tokio::test(start_paused = true)]

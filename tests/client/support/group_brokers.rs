@@ -10,6 +10,7 @@ mod pop;
 mod retries;
 mod sends;
 mod servers;
+mod subscriptions;
 mod tests;
 mod transactions;
 
@@ -29,6 +30,7 @@ use self::{
     ordered_pop::{HeldPops, OrderedDelivery},
     pop::Lease,
     servers::{Broker, Created},
+    subscriptions::Subscriptions,
     transactions::HalfMessage,
 };
 pub(crate) use self::{
@@ -38,6 +40,7 @@ pub(crate) use self::{
     retries::{SendBacks, retry_queue},
     sends::{MESSAGE, REPLY_TOPIC, body_of, messages_of},
     servers::{Server, UPTIME_MS},
+    subscriptions::FORWARD_TIME,
 };
 use crate::support::{
     network::{
@@ -87,8 +90,9 @@ pub(crate) struct Brokers {
     pub(crate) members: Registrations,
     /// Members that all brokers list, and that do nothing.
     pub(crate) other_members: Vec<String>,
-    /// The running info of some of those members, by id. No other member can be asked.
+    /// The running info of some of those members, by id.
     pub(crate) reports: BTreeMap<String, String>,
+    pub(crate) subscriptions: Subscriptions,
     /// The holder and the last renewal, by group and queue.
     pub(crate) locks: BTreeMap<(String, MessageQueue), (String, Instant)>,
     pub(crate) dead_letters: Vec<Record>,
@@ -400,12 +404,10 @@ impl Brokers {
             HEARTBEAT => self.register(caller, request),
             UNREGISTER => self.unregister(caller, request),
             MEMBERS => return self.list_members(server, request),
-            // The model keeps neither the subscriptions of members nor the mode of the group.
-            CONNECTIONS | ASSIGNMENT => return with_body(json!({})),
-            RUNNING_INFO if self.reports.contains_key(&text(request, "clientId")) => {
-                let body = self.reports[&text(request, "clientId")].clone().into();
-                return Response { body, ..status(0, "") };
-            }
+            CONNECTIONS => return self.connections(server, request),
+            // The model does not keep the mode of the group.
+            ASSIGNMENT => return with_body(json!({})),
+            RUNNING_INFO => return self.running_info(request),
             LOCK | UNLOCK => return self.change_locks(request),
             SEND_BACK => return self.send_back(broker, request),
             SEND if Some(Instant::now()) < self.throttled_until => return status(215, "flow control"),
@@ -552,7 +554,7 @@ impl Brokers {
         if self.responses != PullResponses::Apache {
             return (offsets.clone().collect(), offsets.end);
         }
-        let tag = request.field("subscription").filter(|tag| tag != "*");
+        let tags = request.field("subscription").filter(|tags| tags != "*");
         let most = size(request, "maxMsgNums").min(32);
         let records = &self.queues[name].records;
         let mut selected = Vec::new();
@@ -562,7 +564,8 @@ impl Brokers {
             if selected.len() == most || (!selected.is_empty() && bytes + record.body.len() > 256 << 10) {
                 return (selected, offset);
             }
-            if tag.is_none() || tag.as_deref() == record.tag.as_deref() {
+            let matches = |tag: &str| record.tag.as_deref() == Some(tag.trim());
+            if tags.as_ref().is_none_or(|tags| tags.split("||").any(matches)) {
                 selected.push(offset);
                 bytes += record.body.len();
             }

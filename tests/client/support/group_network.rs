@@ -29,7 +29,9 @@ use tokio::{
 };
 
 use crate::support::{
-    group_brokers::{BUSY, Brokers, Caller, Server, Turn, from_proxy, status, text, with_body},
+    group_brokers::{
+        BUSY, Brokers, Caller, FORWARD_TIME, RUNNING_INFO, Server, Turn, from_proxy, status, text, with_body,
+    },
     network::{MS, POP, PULL, ROUTE, lock, seed_once},
     values::{SECOND, count, is_check, number, queue},
 };
@@ -245,6 +247,17 @@ impl Cluster {
         loop {
             let Some((until, changed)) = self.brokers().hold_pop(broker, pop, deadline) else { return };
             let _ = timeout_at(until, changed.notified()).await;
+        }
+    }
+
+    /// Holds an admin thread while a question waits for a frozen member.
+    async fn hold_question(&self, question: &Command) {
+        if self.brokers().subscriptions.frozen.contains(&text(question, "clientId")) {
+            self.brokers().subscriptions.held_threads += 1;
+            sleep(FORWARD_TIME).await;
+            let state = &mut self.brokers().subscriptions;
+            state.max_held_threads = state.max_held_threads.max(state.held_threads);
+            state.held_threads -= 1;
         }
     }
 
@@ -469,6 +482,7 @@ impl Connection {
                 }
             }
             POP => cluster.hold_pop(&self.server.broker, &request).await,
+            RUNNING_INFO => cluster.hold_question(&request).await,
             _ => {}
         }
         let response = cluster.brokers().respond(caller, &request);

@@ -13,7 +13,9 @@
 //! | has no position yet | finds the start: from the `choose_start` hook, or from the group's offset |
 //! | has a position that is not an offset, such as a time | resolves it to an offset |
 //! | has an SQL filter that is not checked yet | asks the broker to check the filter |
-//! | would take messages from another member | waits at the topic's gate. A response that arrives while the gate is closed is discarded. |
+//! | may not be read because of another member | waits at the topic's gate. A response that arrives while the gate is closed is discarded. |
+//! | is at a *disputed* message, which it would skip and another member wants | waits until no member wants it |
+//! | may contain such messages | pulls once, with the other members' tags as well, and keeps what precedes the first |
 //! | has a *backlog*, which means that the last response showed more messages | waits for capacity, then pulls through a [`Pipeline`] if that helps, or else once |
 //! | has no known backlog | waits for capacity, then pulls once |
 //!
@@ -50,7 +52,7 @@ mod pacer;
 mod pipeline;
 mod server_choice;
 
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::Peer;
@@ -69,15 +71,17 @@ use super::{
     hook::HookContext,
     identity,
     loss::{LossCheck, LossWatch},
-    read::read,
+    read::read_until_disputed,
     request::PullTarget,
     resets,
 };
 use crate::{
     consumer::{
         error::ReceiveError,
+        filter::MessageFilter,
         flow::window::{Credit, Expected, ResponseHistory},
         long_poll::{options_with, report_failure, report_response},
+        members::{claims::Claims, gate::DisputedMessage},
         offsets::{
             position::{QueuePosition, log_move},
             start::{FirstOffset, StartTime},
@@ -145,6 +149,10 @@ struct Puller<'a> {
     /// The stored offset that `choose_start` overrode. It is kept for a log line until the chosen position is
     /// resolved to an offset.
     overruled: Option<i64>,
+    /// The other members that want messages of this queue which the consumer would skip.
+    claims: Option<Arc<Claims>>,
+    /// The message in front of which the last response was cut off.
+    disputed: Option<DisputedMessage>,
 }
 
 /// What the broker does with a single pull if the queue has no message.
@@ -187,6 +195,8 @@ impl<'a> Puller<'a> {
             end: None,
             last_in_route: now,
             overruled: None,
+            claims: None,
+            disputed: None,
         }
     }
 
@@ -201,6 +211,7 @@ impl<'a> Puller<'a> {
                 last_epoch = Some(epoch);
                 self.since = StartTime::now();
                 self.forecast = Forecast::default();
+                self.disputed = None;
                 self.loss.begin_epoch();
             }
             let end = tokio::select! {
@@ -328,6 +339,10 @@ impl<'a> Puller<'a> {
             // The queue may have been paused meanwhile.
             return StepEnd::Progress;
         }
+        if let Some(message) = self.disputed.take() {
+            boxed(gate.wait_at(message, &self.monitor)).await;
+            return StepEnd::Progress;
+        }
         let backlog = match self.end.take() {
             Some(end) if offset < end => Some(offset..end),
             // The queue has caught up, or its end is not known.
@@ -347,7 +362,10 @@ impl<'a> Puller<'a> {
         // A trial reserves buffer capacity, which a held request would keep from the other queues.
         let if_empty =
             if credit.is_trial() || expects_backlog_at_proxy { IfEmpty::Respond } else { IfEmpty::Hold };
+        let claims = gate.claims_on(&queue.name);
+        let filter = claims.as_ref().map_or(&queue.topic().settings.filter, |claims| &claims.filter);
         if let Some(backlog) = backlog
+            && claims.is_none()
             && self.may_pipeline(&target)
         {
             return boxed(self.pull_backlog(&target, backlog, credit, now)).await;
@@ -355,7 +373,7 @@ impl<'a> Puller<'a> {
         let asked = Asked { offset, messages: credit.messages, flight: self.forecast.depth.begin(now) };
         let result = tokio::select! {
             biased;
-            result = self.request(&target, asked, if_empty) => result,
+            result = self.request(&target, asked, filter, if_empty) => result,
             // Releases a trial's reservation if the broker is unresponsive. The request continues.
             never = credit.lapse(&queue.fetcher.client.bulk, &target.peer) => match never {},
         };
@@ -368,7 +386,8 @@ impl<'a> Puller<'a> {
             // Another member may have processed these messages during an outage.
             resets::read_after_outage(queue).await;
         }
-        if !gate.is_open() {
+        self.claims = gate.claims_on(&queue.name);
+        if !gate.is_open() || self.claims.as_ref().is_some_and(|claims| claims.filter != *filter) {
             // The offset must not pass the messages that this pull has skipped.
             return StepEnd::Interrupted;
         }
@@ -458,11 +477,12 @@ impl<'a> Puller<'a> {
         mut chosen: Instant,
     ) -> StepEnd {
         let Some(stride) = self.forecast.stride else { return StepEnd::Quiet };
+        let (gate, name) = (&self.queue.topic().gate, &self.queue.name);
         let mut pipeline = Pipeline::new(target, backlog, credit, &self.forecast, stride);
         loop {
             let InOrder { pulled, response, round_trip, credit } =
                 match pipeline.next(&mut self.forecast).await {
-                    Ok(Some(next)) if self.queue.topic().gate.is_open() => next,
+                    Ok(Some(next)) if gate.is_open() && gate.claims_on(name).is_none() => next,
                     Ok(Some(_)) => return StepEnd::Interrupted,
                     // The pipeline has run empty, or has met a response that a single pull must handle. A
                     // backlog may remain: `Quiet` causes a pause only if this pipeline has made no progress.
@@ -572,14 +592,15 @@ impl<'a> Puller<'a> {
         &mut self,
         target: &PullTarget<'_>,
         Asked { offset, messages, .. }: Asked,
+        filter: &MessageFilter,
         if_empty: IfEmpty,
     ) -> PullResult {
         if let LossCheck::Lost(response) = self.loss.before_pull(target).await? {
             return Ok((PullStatus::OffsetInvalid, response));
         }
         let (status, response) = match if_empty {
-            IfEmpty::Hold => target.pull(offset, messages).await?,
-            IfEmpty::Respond => boxed(target.pull_stored(offset, messages)).await?,
+            IfEmpty::Hold => target.pull(offset, messages, filter).await?,
+            IfEmpty::Respond => boxed(target.pull_stored(offset, messages, filter)).await?,
         };
         if self.filter == FilterState::Unproven && matches!(status, PullStatus::Found(_)) {
             // A broker ignores a filter that it cannot parse, so these messages may be unfiltered. If `prove`
@@ -601,17 +622,19 @@ impl<'a> Puller<'a> {
         let bytes = body.len();
         let now = Instant::now();
         self.responses.record(bytes, &self.queue.fetcher.window);
-        let pulled = read(self.queue, body, asked.offset, response);
+        let (pulled, disputed) =
+            read_until_disputed(self.queue, body, asked.offset, response, self.claims.as_deref());
         let has_advanced = pulled.next_offset > asked.offset || !pulled.entries.is_empty();
         // Pipeline only during a backlog, and never for a static topic, whose offsets can have holes.
-        if pulled.next_offset < pulled.end && response.offset_delta.is_none() {
+        if pulled.next_offset < pulled.end && response.offset_delta.is_none() && disputed.is_none() {
             self.forecast.arrived(asked, self.queue.buffered(), now);
             self.forecast.learn(asked, &pulled, bytes);
         } else {
             self.forecast.depth.rest();
         }
         self.add(target, pulled, response, now - asked.flight.sent);
-        if has_advanced { StepEnd::Progress } else { StepEnd::Quiet }
+        self.disputed = disputed;
+        if has_advanced || self.disputed.is_some() { StepEnd::Progress } else { StepEnd::Quiet }
     }
 
     /// Adds the `pulled` messages to the buffer, and reports them to the statistics and the loss watch.

@@ -7,7 +7,10 @@ use super::{
     fetcher::Queue,
 };
 use crate::{
-    consumer::long_poll::MAX_BATCH,
+    consumer::{
+        long_poll::MAX_BATCH,
+        members::{claims::Claims, gate::DisputedMessage},
+    },
     message::{
         queue::MessageQueue,
         received::{BufferedMessage, CorruptMessage, CorruptMessageKind, PackedMessage, Storage},
@@ -19,6 +22,18 @@ use crate::{
 /// Decodes the response to a pull from `offset`. Messages that the filter rejects are left out, and so are
 /// the retries of another group.
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
+    read_until_disputed(queue, body, offset, response, None).0
+}
+
+/// Like [`read`], but ends in front of the first message that the filter rejects and one of the `claims`
+/// covers. Returns that message too.
+pub(super) fn read_until_disputed(
+    queue: &Queue,
+    body: Bytes,
+    offset: i64,
+    response: &PullResponse,
+    claims: Option<&Claims>,
+) -> (Pulled, Option<DisputedMessage>) {
     let settings = &queue.topic().settings;
     let name = &queue.name;
     let bytes = body.len();
@@ -27,13 +42,18 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
         // The offsets of a static topic must be translated, which `read_packed` does.
         Some(_) => None,
     };
-    let (mut entries, next_offset) = match in_response {
+    let (mut entries, mut next_offset) = match in_response {
         Some(messages) => (
             messages.into_iter().map(|message| BufferEntry::new(message, None)).collect(),
             response.next_offset,
         ),
         None => read_packed(settings.messages(body, name.shared_broker()), name, offset, response),
     };
+    let disputed = claims.and_then(|claims| first_disputed(queue, &entries, offset, claims));
+    if let Some(message) = &disputed {
+        next_offset = message.offset;
+        entries.retain(|entry| entry.offset < next_offset);
+    }
     let bounds = entries.iter().find_map(stored).zip(entries.iter().rev().find_map(stored));
     let is_foreign = |message: &PackedMessage| {
         let group = || queue.fetcher.client.routes.namespace().qualify(&queue.fetcher.group);
@@ -60,7 +80,27 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
         };
         entries = entries.into_iter().map(keyed).collect();
     }
-    Pulled { entries, bytes, next_offset, end: response.max_offset, bounds }
+    (Pulled { entries, bytes, next_offset, end: response.max_offset, bounds }, disputed)
+}
+
+fn first_disputed(
+    queue: &Queue,
+    entries: &[BufferEntry],
+    from: i64,
+    claims: &Claims,
+) -> Option<DisputedMessage> {
+    // A batch that is stored as one record can begin before the pull's offset.
+    entries.iter().filter(|entry| entry.offset >= from).find_map(|entry| {
+        // The filter has accepted each message that is still in its response.
+        let EntryContent::Message(BufferedMessage::Packed(message)) = &entry.content else { return None };
+        let tag = message.header.tag();
+        let is_disputed = !queue.topic().settings.accepts(message) && claims.cover(&queue.name, tag);
+        is_disputed.then(|| DisputedMessage {
+            queue: queue.name.clone(),
+            offset: entry.offset,
+            tag: tag.map(str::to_owned),
+        })
+    })
 }
 
 fn stored(entry: &BufferEntry) -> Option<StoredMessage> {

@@ -65,17 +65,17 @@ impl<'a> PullTarget<'a> {
         }
     }
 
-    /// Long-polls for up to `messages` messages from `offset`. The broker holds the request while it has
-    /// none.
-    pub(super) async fn pull(&self, offset: i64, messages: usize) -> PullResult {
-        let mut request = self.request_for(offset, messages);
+    /// Long-polls for up to `messages` messages from `offset` that match `filter`. The broker holds the
+    /// request while it has none.
+    pub(super) async fn pull(&self, offset: i64, messages: usize, filter: &MessageFilter) -> PullResult {
+        let mut request = self.request_for(offset, messages, filter);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
         let probe = || self.probe();
         let check = || {
             self.queue.fetcher.client.for_consumers.dropped.check_held(
                 offset,
-                || self.pull_stored(offset, messages),
+                || self.pull_stored(offset, messages, filter),
                 &probe,
             )
         };
@@ -88,8 +88,13 @@ impl<'a> PullTarget<'a> {
     }
 
     /// Pulls messages that are already stored. The broker responds immediately.
-    pub(super) async fn pull_stored(&self, offset: i64, messages: usize) -> PullResult {
-        self.send(self.request_for(offset, messages), options_with(Duration::ZERO)).await
+    pub(super) async fn pull_stored(
+        &self,
+        offset: i64,
+        messages: usize,
+        filter: &MessageFilter,
+    ) -> PullResult {
+        self.send(self.request_for(offset, messages, filter), options_with(Duration::ZERO)).await
     }
 
     /// Pulls the first message from `offset` on that matches `filter`. The broker responds immediately.
@@ -97,9 +102,9 @@ impl<'a> PullTarget<'a> {
         boxed(async move { self.send(self.queue.pull_request(offset, filter), self.options).await })
     }
 
-    fn request_for(&self, offset: i64, messages: usize) -> PullRequest<'a> {
+    fn request_for<'b>(&'b self, offset: i64, messages: usize, filter: &'b MessageFilter) -> PullRequest<'b> {
         let max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
-        PullRequest { max_messages, ..self.queue.pull_request(offset, &self.queue.topic().settings.filter) }
+        PullRequest { max_messages, ..self.queue.pull_request(offset, filter) }
     }
 
     /// Sends a pull that is not a long poll. Behind a proxy, the pull is resent if a later probe gets its

@@ -344,9 +344,10 @@ impl GroupConsumerBuilder {
     /// Reads even if that takes messages from another member of the group, as Java's consumers do. **The
     /// group can then lose messages.** Default: off.
     ///
-    /// By default, a consumer reads nothing of a topic while another member has a tag that its own filter
-    /// lacks, or has no filter. It stays ready, and its [status](crate::ConsumerStatus::conflicts) names that
-    /// member. A member with an SQL filter, or one that cannot be asked, makes no consumer wait.
+    /// By default, a queue waits in front of a message that the consumer's tags reject and another member
+    /// wants. With an SQL filter, the whole topic waits while another member has no filter. The consumer
+    /// stays ready, and its [status](crate::ConsumerStatus::conflicts) names that member. A member with an
+    /// SQL filter, or one whose filter cannot be found out, makes no consumer wait.
     pub const fn ignore_other_members(mut self) -> Self {
         self.common.ignores_members = true;
         self

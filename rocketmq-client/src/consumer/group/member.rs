@@ -30,7 +30,7 @@ use crate::{
             fetcher::{Fetcher, QueueSource, Topic},
         },
         long_poll::{MIN_PAUSE, millis},
-        members::survey,
+        members::{known_filters::KnownFilters, survey},
         offsets::{position::QueuePosition, store::OffsetFile},
     },
     core::{ClientCore, control_options, registration::member_lists::MemberLists},
@@ -38,6 +38,7 @@ use crate::{
     message::queue::MessageQueue,
     observe::GroupMetrics,
     protocol::{
+        admin::reading::Reading,
         consume::consumer_list::ConsumerGroup,
         heartbeat::{ConsumerData, SubscriptionData},
         json::QueueName,
@@ -68,6 +69,7 @@ pub(super) struct Member {
     pub(super) stop_at: watch::Sender<Option<Instant>>,
     pub(super) optional_requests: OptionalRequests,
     pub(super) lists: MemberLists,
+    pub(super) known_filters: KnownFilters,
     began: OnceLock<SystemTime>,
     state: Mutex<MemberState>,
 }
@@ -131,16 +133,21 @@ impl Member {
         let open =
             |path| OffsetFile::open(path, client.routes.namespace().qualify(&common.group).into_owned());
         let file = settings.broadcast.as_deref().map(open).transpose()?.map(Arc::new);
+        let metrics = topics.iter().map(|topic| GroupMetrics::new(&topic.topic, &topic.group)).collect();
+        let fetcher = Fetcher::new(Arc::clone(&client), topics, fetch, QueueSource { queues: None, file });
+        let subscribed = fetcher.topics.iter().filter(|topic| !topic.settings.is_optional);
+        let digest = Reading::digest(&Vec::from_iter(subscribed.map(|topic| topic.gate.reading.clone())));
         Ok(Self {
-            metrics: topics.iter().map(|topic| GroupMetrics::new(&topic.topic, &topic.group)).collect(),
-            fetcher: Fetcher::new(Arc::clone(&client), topics, fetch, QueueSource { queues: None, file }),
-            id: client.identity.member_id(),
+            metrics,
+            fetcher,
+            id: client.identity.member_id(digest),
             group: common.group,
             running: TaskTracker::new(),
             is_divided: watch::Sender::default(),
             stop_at: watch::Sender::default(),
             optional_requests: OptionalRequests::default(),
             lists: MemberLists::default(),
+            known_filters: KnownFilters::default(),
             began: OnceLock::new(),
             state: Mutex::default(),
             client,
@@ -239,11 +246,11 @@ impl Member {
         }
     }
 
-    /// Keeps the member from reading a topic while it would take messages from another member. Runs as a
+    /// Keeps the member from taking messages that another member wants. Runs as a
     /// child of the main task.
     pub(super) async fn survey_members(self: Arc<Self>) {
         let gates = self.subscribed().map(|topic| &topic.gate).collect();
-        survey::of_member(&self.client, &self.id, &self.lists, gates).await;
+        survey::of_member(&self.client, &self.id, &self.lists, &self.known_filters, gates).await;
     }
 
     /// Cancels the remaining handlers when `stop_at` is reached. Runs as a child of the main task.

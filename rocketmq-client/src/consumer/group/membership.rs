@@ -9,6 +9,7 @@
 //! get no late responses.
 
 mod differences;
+mod filter_version;
 pub(super) mod request_mode;
 
 use std::{sync::Arc, time::Duration};
@@ -21,7 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::differences::Comparison;
+use self::{differences::Comparison, filter_version::FilterVersion};
 use super::member::{LATE_REQUEST, Member, with_second_attempt};
 use crate::{
     address::identity::takes_a_share,
@@ -64,6 +65,7 @@ pub(super) struct Membership {
     /// The lists count as incomplete until then, because the server had forgotten this member.
     complete_at: Instant,
     comparison: Comparison,
+    version: FilterVersion,
 }
 
 impl Membership {
@@ -79,6 +81,7 @@ impl Membership {
             unlisted_heartbeats: 0,
             complete_at: now,
             comparison: Comparison::default(),
+            version: FilterVersion::default(),
         }
     }
 
@@ -192,6 +195,7 @@ impl Membership {
         }
         let mut members = self.list_if_any().await?;
         self.comparison.listed(&self.member, &members);
+        self.version.listed(&members);
         match members.iter().filter(|id| **id == self.member.id).count() {
             // A timed-out heartbeat may still register the old connection, which would list the id twice.
             0 if !self.is_current() && Instant::now() < self.doubtful_until => {}
@@ -250,8 +254,12 @@ impl Membership {
         }
     }
 
+    /// Reads the subscriptions that the server has stored, which may show what another member wants.
     async fn compare(&mut self) {
-        self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer).await;
+        let stored = self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer).await;
+        if let Some(filters) = stored.and_then(|group| self.version.record(&group)) {
+            self.member.known_filters.add(filters);
+        }
     }
 
     /// Lists the members. The proxy responds with an error for an empty group, which counts as an empty list.
@@ -270,7 +278,7 @@ impl Membership {
     /// the id twice.
     async fn send_heartbeat(&mut self) -> Result<(), OperationError> {
         let transport = &self.member.client.transport;
-        let consumer_data_set = vec![self.member.consumer_data()];
+        let consumer_data_set = vec![self.version.registration(&self.member)];
         let heartbeat =
             Heartbeat { client_id: self.member.id.clone(), consumer_data_set, ..Heartbeat::default() };
         self.connection = transport.generation(&self.peer);

@@ -21,7 +21,7 @@ pub(super) enum OptionalRequest {
     /// messages.
     HandoverLock,
     /// The connections of the group (203). Without them, the member does not warn of other members that
-    /// differ.
+    /// differ, and learns their filters only by asking them.
     Comparison,
     /// The assignment of a topic (400). Without it, the member does not warn of a group that is set to POP.
     RequestMode,

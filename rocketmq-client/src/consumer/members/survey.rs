@@ -1,58 +1,79 @@
-//! Asks the other members of a group how they read, and opens or closes the consumer's gates.
+//! The task that finds out how the other members of a group read, and tells each topic's [`Gate`] from which
+//! of them the consumer would take messages.
 //!
-//! Each member is asked as soon as it is listed, one at a time. All later questions share one backoff, so
-//! their rate does not depend on the size of the group. They go first to the members whose answer is *in
-//! doubt*: it is missing, it makes the consumer wait, or it does not show yet whether the member pulls.
+//! A member's answer is one [`Reading`] for each of its topics: the filter, the queues, and whether it pulls.
+//! A question can hold a thread of the broker for 10 s, so they are rationed:
+//!
+//! | rule | |
+//! |---|---|
+//! | One at a time | The next question begins when the broker has responded to the last. |
+//! | Known digests | A group member does not ask one whose id has its own digest, or one of the [`KnownFilters`]. |
+//! | First questions | Any other member is asked as soon as it is listed. |
+//! | Repeated questions | They share one backoff, so their rate does not depend on the size of the group. They go first to the members whose answer is *in doubt*: it is missing, it conflicts, or it does not show yet whether the member pulls. |
+//! | After a silence | That member is left alone for a minute. A consumer without a filter asks nobody for that minute. One with a filter goes on, or it would skip a live member's tags. |
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
+use futures_util::future::OptionFuture;
 use rocketmq_transport::{Excerpt, Peer};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    gate::{Access, Gate},
-    requests,
+    claims::{Claim, ClaimHistory},
+    gate::Gate,
+    known_filters::KnownFilters,
+    requests::{self, NoAnswer},
 };
 use crate::{
-    address::identity::hands_over,
-    cluster::requests::optional::is_unanswered,
-    consumer::long_poll::{HOLD_INTERVAL, POLL_PAUSES},
+    address::identity::{digest_in, hands_over, takes_a_share},
+    consumer::long_poll::POLL_PAUSES,
     core::{
         ClientCore,
         registration::{member_lists::MemberLists, subscriptions::Subscription},
     },
-    protocol::admin::reading::{Conflict, ReadMethod, Reading},
+    protocol::admin::reading::{ReadMethod, Reading},
     runtime::{
-        futures::{boxed, join_all},
-        time::{exponential, until},
+        futures::{BoxFuture, boxed, join_all},
+        time::exponential,
     },
 };
 
-/// Runs the survey of the group member `id`, which reads the member lists itself. Returns only if none of its
-/// `gates` can close.
-pub(crate) async fn of_member(client: &ClientCore, id: &str, lists: &MemberLists, gates: Vec<&Gate>) {
-    let gates = Vec::from_iter(gates.into_iter().filter(|gate| gate.may_close).map(GateWatch::new));
-    let Some(first) = gates.first().map(|watch| watch.gate) else { return };
-    let group = &first.monitor.settings.group;
-    let survey = Survey {
+/// Watches the other members for the group member `id`, which reads the member lists itself. Returns only if
+/// no member could make it wait at one of its `gates`.
+pub(crate) async fn of_member(
+    client: &ClientCore,
+    id: &str,
+    lists: &MemberLists,
+    known: &KnownFilters,
+    gates: Vec<&Gate>,
+) {
+    let gates = gates.into_iter().filter(|gate| gate.may_wait);
+    let topics = Vec::from_iter(gates.map(|gate| (gate, ClaimHistory::default())));
+    let Some(&(first, _)) = topics.first() else { return };
+    let watch = MemberWatch {
         client,
-        group,
+        group: &first.monitor.settings.group,
         id,
         lists,
-        gates,
+        known,
+        topics,
         members: BTreeMap::new(),
         repeats: 0,
         asked: Instant::now(),
+        quiet_until: Instant::now(),
     };
-    boxed(survey.run()).await;
+    boxed(watch.run()).await;
 }
 
-/// Runs the survey of a pull or POP consumer. Returns only if its `gate` cannot close.
+/// Watches the other members for a pull or POP consumer. Returns only if none could make it wait.
 pub(crate) async fn of_subscription(client: &ClientCore, subscription: &Subscription, gate: &Gate) {
-    if gate.may_close {
-        let lists = &subscription.members;
+    if gate.may_wait {
+        let (lists, known) = (&subscription.members, &KnownFilters::default());
         let id = client.registration.client_id();
-        tokio::join!(of_member(client, id, lists, vec![gate]), list_while_awaited(client, lists, gate));
+        tokio::join!(
+            of_member(client, id, lists, known, vec![gate]),
+            list_while_awaited(client, lists, gate)
+        );
     }
 }
 
@@ -66,8 +87,8 @@ async fn list_while_awaited(client: &ClientCore, lists: &MemberLists, gate: &Gat
     loop {
         gate.awaited.notified().await;
         let mut pauses = POLL_PAUSES;
-        while !gate.is_open() {
-            if gate.access() == Access::Closed || !lists.is_known() {
+        while !gate.is_decided() || gate.is_waiting() {
+            if gate.is_waiting() || !lists.is_known() {
                 join_all(client.routes.brokers(&settings.topic).into_iter().map(|broker| list(broker.peer)))
                     .await;
             }
@@ -76,24 +97,29 @@ async fn list_while_awaited(client: &ClientCore, lists: &MemberLists, gate: &Gat
     }
 }
 
-struct Survey<'a> {
+struct MemberWatch<'a> {
     client: &'a ClientCore,
     group: &'a str,
     /// The id under which this consumer is listed.
     id: &'a str,
     lists: &'a MemberLists,
-    gates: Vec<GateWatch<'a>>,
-    /// The other members, by id.
+    known: &'a KnownFilters,
+    /// The topics in which another member could make the consumer wait.
+    topics: Vec<(&'a Gate, ClaimHistory)>,
+    /// The other members by id, without those that have the consumer's own digest.
     members: BTreeMap<String, OtherMember>,
     /// The number of repeated questions since a new member's answer was last in doubt.
     repeats: u32,
     /// When the last question ended.
     asked: Instant,
+    /// No question begins before this time.
+    quiet_until: Instant,
 }
 
 struct OtherMember {
     /// A server that lists the member.
     server: Peer,
+    first_listed: Instant,
     /// Its last answer. A failed question does not erase it.
     readings: Option<Vec<Reading>>,
     questions: u32,
@@ -101,78 +127,113 @@ struct OtherMember {
     due: Instant,
 }
 
-struct GateWatch<'a> {
-    gate: &'a Gate,
-    /// How long the conflicts that were seen last will outlast their members.
-    aftermath: Duration,
-    closed_until: Instant,
-}
+/// A question in flight. It returns the member's id with the answer.
+type Question<'a> = BoxFuture<'a, (String, Result<Vec<Reading>, NoAnswer>)>;
 
-impl Survey<'_> {
+impl<'a> MemberWatch<'a> {
     async fn run(mut self) {
         let mut lists = self.lists.changes();
+        let mut known = self.known.changes();
         let mut subscriptions = self.client.registration.subscriptions.changes();
+        let mut question = None;
         loop {
             self.update_members();
-            let newcomer = self.members.iter().find(|(_, it)| it.questions == 0).map(|(id, _)| id.clone());
-            self.decide(newcomer.is_none() && self.lists.is_known());
-            let repeat_at = self.asked + self.pause();
-            if let Some(id) = newcomer {
-                self.ask(&id).await;
-                if self.is_in_doubt(&id, &self.members[&id]) {
-                    self.repeats = 0;
+            self.update_gates();
+            if question.is_none() && Instant::now() >= self.next_question_at() {
+                question = self.next_question();
+            }
+            let next_question = question.is_none().then(|| self.next_question_at());
+            let tick = self.gates().any(Gate::has_claims).then(|| Instant::now() + CLAIM_TICK);
+            let timer = next_question.into_iter().chain(tick).min().map(sleep_until);
+            tokio::select! {
+                biased;
+                Some((id, answer)) = OptionFuture::from(question.as_mut()) => {
+                    question = None;
+                    self.record(&id, answer);
                 }
-            } else if Instant::now() >= repeat_at {
-                if let Some(id) = self.next_repeat() {
-                    self.ask(&id).await;
-                }
-                self.repeats = self.repeats.saturating_add(1);
-                self.asked = Instant::now();
-            } else {
-                let tick = self.is_waiting().then(|| repeat_at.min(Instant::now() + WAITING_TICK));
-                let changed = async {
-                    tokio::select! {
-                        biased;
-                        _ = lists.changed() => {}
-                        _ = subscriptions.changed() => {}
-                    }
-                };
-                until(tick.or(Some(repeat_at)), changed).await;
+                _ = lists.changed() => {}
+                _ = known.changed() => {}
+                _ = subscriptions.changed() => {}
+                Some(()) = OptionFuture::from(timer) => {}
             }
         }
     }
 
+    fn gates(&self) -> impl Iterator<Item = &'a Gate> {
+        self.topics.iter().map(|(gate, _)| *gate)
+    }
+
     fn update_members(&mut self) {
+        let (now, digest) = (Instant::now(), digest_in(self.id));
         let mut listed = self.lists.members();
-        listed.remove(self.id);
+        listed.retain(|id, _| id != self.id && (digest.is_none() || digest_in(id) != digest));
         self.members.retain(|id, _| listed.contains_key(id));
         for (id, server) in listed {
-            let new =
-                OtherMember { server: server.clone(), readings: None, questions: 0, due: Instant::now() };
+            let new = OtherMember {
+                server: server.clone(),
+                first_listed: now,
+                readings: None,
+                questions: 0,
+                due: now,
+            };
             self.members.entry(id).or_insert(new).server = server;
+        }
+        for (id, member) in self.members.iter_mut().filter(|(_, it)| it.readings.is_none()) {
+            member.readings = self.known.of_member(id);
         }
     }
 
-    /// Closes each gate that has a conflict. The others open only if `knows_all` members.
-    fn decide(&mut self, knows_all: bool) {
+    /// Gives each gate its claims, and lets a starting consumer read once no first question is due.
+    fn update_gates(&mut self) {
+        let knows_all = self.lists.is_known() && self.newcomer().is_none();
         // The client's own pull and POP consumers are listed as one member, and need no question.
         let local = self.client.registration.subscriptions.readings(self.group);
         let remote =
             self.members.iter().flat_map(|(id, it)| it.readings.iter().flatten().map(move |it| (&**id, it)));
         let others = Vec::from_iter(remote.chain(local.iter().map(|reading| (self.id, reading))));
-        for watch in &mut self.gates {
-            watch.decide(&others, knows_all);
+        for (gate, history) in &mut self.topics {
+            let claims = others.iter().filter_map(|&(id, other)| {
+                let conflict = gate.reading.conflict(other)?;
+                Some(Claim { member: id.into(), reading: other.clone(), conflict })
+            });
+            gate.set_claims(history.update(claims.collect(), knows_all));
+            if knows_all || Instant::now() < self.quiet_until {
+                gate.set_decided();
+            }
         }
     }
 
-    fn is_waiting(&self) -> bool {
-        self.gates.iter().any(|watch| watch.gate.access() == Access::Closed)
+    /// The member that gets the next first question. The newest is the most likely to be alive, and one that
+    /// divides the queues is the most likely to pull.
+    fn newcomer(&self) -> Option<&String> {
+        let unknown = self.members.iter().filter(|(_, it)| it.questions == 0 && it.readings.is_none());
+        unknown.min_by_key(|(id, it)| Reverse((it.first_listed, takes_a_share(id)))).map(|(id, _)| id)
+    }
+
+    fn next_question_at(&self) -> Instant {
+        let pause = if self.newcomer().is_some() { Duration::ZERO } else { self.pause() };
+        self.quiet_until.max(self.asked + pause)
     }
 
     /// The time between two repeated questions.
     fn pause(&self) -> Duration {
-        let max = if self.is_waiting() { MAX_WAITING_PAUSE } else { MAX_PAUSE };
+        let max = if self.gates().any(Gate::is_waiting) { MAX_WAITING_PAUSE } else { MAX_PAUSE };
         exponential(FIRST_PAUSE, self.repeats.saturating_add(1)).min(max)
+    }
+
+    /// Begins the question that is due, if there is a member to ask.
+    fn next_question(&mut self) -> Option<Question<'a>> {
+        let id = self.newcomer().cloned().or_else(|| {
+            let id = self.next_repeat();
+            self.repeats = self.repeats.saturating_add(1);
+            self.asked = Instant::now();
+            id
+        })?;
+        let (client, group, server) = (self.client, self.group, self.members[&id].server.clone());
+        Some(boxed(async move {
+            let answer = requests::ask(client, &server, group, &id).await;
+            (id, answer)
+        }))
     }
 
     /// The member to ask again.
@@ -196,27 +257,38 @@ impl Survey<'_> {
             own.conflict(other).is_some() || (may_pull && own.shares_queues(other))
         };
         member.may_change(id)
-            && self.gates.iter().any(|watch| readings.iter().any(|other| matters(&watch.gate.reading, other)))
+            && self.gates().any(|gate| readings.iter().any(|other| matters(&gate.reading, other)))
     }
 
-    async fn ask(&mut self, id: &str) {
-        let Self { client, group, .. } = *self;
-        let Some(member) = self.members.get_mut(id) else { return };
-        let answer = requests::ask(client, &member.server, group, id).await;
+    /// Records the end of a question to the member `id`.
+    fn record(&mut self, id: &str, answer: Result<Vec<Reading>, NoAnswer>) {
         self.asked = Instant::now();
-        member.questions = member.questions.saturating_add(1);
-        member.due = self.asked;
-        match answer {
-            Ok(readings) => {
-                self.gates.iter().for_each(|watch| warn_of_incomparable(watch.gate, id, member, &readings));
-                member.readings = Some(readings);
-            }
+        let is_silent = matches!(answer, Err(NoAnswer::Frozen | NoAnswer::Ignored));
+        let due = if is_silent { self.asked + SILENCE_PAUSE } else { self.asked };
+        if self.gates().all(|gate| gate.reading.takes_all()) {
+            self.quiet_until = due;
+        }
+        match &answer {
+            // The digest omits the poll time, which matters to a POP consumer.
+            Ok(readings) if digest_in(self.id).and(digest_in(id)).is_some() => self.known.add(readings),
+            Ok(_) => {}
             Err(error) => {
-                if is_unanswered(&error) {
-                    member.due += SILENCE_PAUSE;
+                if matches!(error, NoAnswer::Frozen) {
+                    self.gates().for_each(Gate::record_frozen_member);
                 }
-                tracing::debug!(group, member = %Excerpt::text(id), %error, "a member cannot be asked");
+                tracing::debug!(group = self.group, member = %Excerpt::text(id), %error, "a member cannot be asked");
             }
+        }
+        // The member may have left meanwhile.
+        let Some(member) = self.members.get_mut(id) else { return };
+        member.questions = member.questions.saturating_add(1);
+        member.due = due;
+        if let Ok(readings) = answer {
+            self.topics.iter().for_each(|(gate, _)| warn_of_incomparable(gate, id, member, &readings));
+            member.readings = Some(readings);
+        }
+        if member.questions == 1 && self.is_in_doubt(id, &self.members[id]) {
+            self.repeats = 0;
         }
     }
 }
@@ -225,33 +297,6 @@ impl OtherMember {
     /// Whether another question may bring news. A `GroupConsumer` gets a new id with each new subscription.
     fn may_change(&self, id: &str) -> bool {
         self.readings.is_none() || !hands_over(id)
-    }
-}
-
-impl<'a> GateWatch<'a> {
-    fn new(gate: &'a Gate) -> Self {
-        Self { gate, aftermath: Duration::ZERO, closed_until: Instant::now() }
-    }
-
-    /// `others` has the readings of the other consumers, each with the id of its member.
-    fn decide(&mut self, others: &[(&str, &Reading)], knows_all: bool) {
-        let now = Instant::now();
-        // The conflicts of the last decision may have lasted until now.
-        self.closed_until = self.closed_until.max(now + self.aftermath);
-        let conflicts =
-            others.iter().filter_map(|(id, other)| Some((self.gate.reading.conflict(other)?, id, other)));
-        let worst = conflicts.max_by_key(|(conflict, ..)| *conflict);
-        self.aftermath = match worst {
-            Some((Conflict::Filter, ..)) => RECONNECTION,
-            // A broker serves a held pull even if its member has left.
-            Some((Conflict::Pulls(poll_time), ..)) => poll_time + HOLD_INTERVAL,
-            None => Duration::ZERO,
-        };
-        match worst {
-            Some((conflict, id, other)) => self.gate.close(id, other, conflict),
-            None if knows_all && now >= self.closed_until => self.gate.open(),
-            None => {}
-        }
     }
 }
 
@@ -282,7 +327,5 @@ const MAX_PAUSE: Duration = Duration::from_secs(300);
 const MAX_WAITING_PAUSE: Duration = Duration::from_secs(10);
 /// How long a member that has not responded is left alone. Brokers drop a frozen member after 120 s.
 const SILENCE_PAUSE: Duration = Duration::from_secs(60);
-/// How often a waiting consumer decides again.
-const WAITING_TICK: Duration = Duration::from_millis(500);
-/// How long a member may be missing from the list because it is reconnecting.
-const RECONNECTION: Duration = Duration::from_secs(5);
+/// How often claims are checked for their expiry.
+const CLAIM_TICK: Duration = Duration::from_millis(500);

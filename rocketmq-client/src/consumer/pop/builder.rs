@@ -114,9 +114,10 @@ impl PopConsumerBuilder {
     /// Reads even if that takes messages from another member of the group. **The group can then lose
     /// messages.** Default: off.
     ///
-    /// By default, the consumer waits as described at
-    /// [`GroupConsumerBuilder::ignore_other_members`](crate::GroupConsumerBuilder::ignore_other_members). An
-    /// unordered consumer also waits while another member pulls the topic, and for up to 35 s after that.
+    /// By default, the consumer reads nothing while another member has a tag that its own filter lacks, or
+    /// has no filter although it has one. It stays ready, and its [status](crate::ConsumerStatus::conflicts)
+    /// names that member. An unordered consumer also waits while another member pulls the topic, and for up
+    /// to 35 s after that.
     pub const fn ignore_other_members(mut self) -> Self {
         self.common.ignores_members = true;
         self

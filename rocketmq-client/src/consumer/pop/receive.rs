@@ -18,6 +18,7 @@ use super::{
     handler::Handlers,
     load,
     main_task::{follow_resets, receive_from_all},
+    members::MemberTask,
     ordered::WaitingReceiver,
     poller::Poller,
     source::DeliveryOrder,
@@ -28,7 +29,6 @@ use crate::{
         delivery::receive::{Batch, DeliverySource, Receiver},
         error::ReceiveError,
         flow::window::Buffered,
-        members::survey,
         status::monitor::TopicMonitor,
     },
     core::{ClientCore, registration::subscriptions::Subscription},
@@ -44,6 +44,7 @@ pub(super) struct PopShared {
     pub(super) poller: Poller,
     pub(super) starts: Arc<BrokerStarts>,
     pub(super) polling: RestartableTask,
+    pub(super) members: Arc<MemberTask>,
     pub(super) handlers: Arc<Handlers>,
     pub(super) order: DeliveryOrder,
     /// Cancels the requests in flight.
@@ -80,15 +81,13 @@ impl PopShared {
             let resets = follow_resets(Arc::clone(&self.subscription), Offsets::internal(Arc::clone(client)));
             let offsets = Offsets::internal(Arc::clone(client)).unlogged();
             let sampling = boxed(load::run(poller.clone(), offsets));
-            let (client, subscription, gate) =
-                (Arc::clone(client), Arc::clone(&self.subscription), Arc::clone(&poller.gate));
-            let survey = boxed(async move { survey::of_subscription(&client, &subscription, &gate).await });
+            let members = boxed(Arc::clone(&self.members).keep_running());
             poller.running.track_future(receive_from_all(
                 poller.clone(),
                 Arc::clone(starts),
                 self.order,
                 self.stop.clone(),
-                join3(resets, sampling, survey),
+                join3(resets, sampling, members),
             ))
         });
     }

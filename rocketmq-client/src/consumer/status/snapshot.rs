@@ -39,7 +39,7 @@ pub struct ConsumerStatus {
     /// after a minute's absence from the route, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
-    /// A [`MemberConflict`](ReceiveError::MemberConflict) for each topic that the consumer does not read,
+    /// A [`MemberConflict`](ReceiveError::MemberConflict) for each topic in which the consumer waits,
     /// because it would take messages from another member of its group. The consumer stays
     /// [ready](Self::is_ready), so that a rolling deployment can end.
     pub conflicts: Vec<ReceiveError>,

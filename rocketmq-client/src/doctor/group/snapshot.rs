@@ -18,7 +18,6 @@ use crate::{
         AdminError, GroupAtBroker, GroupDescription, GroupQueue, MemberDescription, MemberReport,
         StrandedRetries,
     },
-    cli_bridge::protocol::CONSUME_MSG_TIMEOUT,
     doctor::{check::listed, probe::DoctorOptions},
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
@@ -26,7 +25,7 @@ use crate::{
         load::{Bottleneck, ConsumerLoad},
         remedy::BLOCKING_MESSAGE,
     },
-    protocol::heartbeat::filter_meaning,
+    protocol::{code::CONSUME_MSG_TIMEOUT, heartbeat::filter_meaning},
 };
 
 /// What seems wrong at one moment, with the text of each case.

@@ -3,10 +3,15 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 
 use super::running_info::RunningInfo;
-use crate::{address::identity::hands_over, protocol::heartbeat::filter_meaning};
+use crate::{
+    address::identity::hands_over,
+    message::queue::{MessageQueue, RETRY_PREFIX},
+    protocol::heartbeat::{SubscriptionData, filter_meaning},
+};
 
 /// How one consumer reads one topic. Other versions of this crate rely on the JSON form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +100,41 @@ impl Reading {
         readings
     }
 
+    /// How a member that divides the queues reads, if it has registered `data`.
+    pub(crate) fn registered(data: &SubscriptionData) -> Self {
+        Self {
+            topic: data.topic.clone(),
+            expression_type: data.expression_type.clone(),
+            expression: data.sub_string.clone(),
+            queues: None,
+            method: ReadMethod::Pull(LONGEST_POLL_MS),
+            is_broadcast: false,
+            waits: false,
+        }
+    }
+
+    /// The digest of a member's subscriptions: their topics, the meaning of their filters, and whether it
+    /// broadcasts. It omits the retry topic. Other versions of this crate rely on the algorithm.
+    pub(crate) fn digest(readings: &[Self]) -> u64 {
+        let subscribed = readings.iter().filter(|it| !it.topic.starts_with(RETRY_PREFIX));
+        let filters = BTreeSet::from_iter(subscribed.map(|it| (&it.topic, it.filter())));
+        let json = serde_json::to_vec(&(readings.iter().any(|it| it.is_broadcast), filters));
+        let hash = Md5::digest(json.expect("a filter has no map"));
+        u64::from_be_bytes(std::array::from_fn(|index| hash[index]))
+    }
+
+    /// The tags that the filter selects. `None` unless it is a list of tags.
+    pub(crate) fn tags(&self) -> Option<BTreeSet<&str>> {
+        let (language, tags) = self.filter();
+        (language == "TAG" && !tags.is_empty()).then_some(tags)
+    }
+
+    /// Whether the consumer may read this `queue` of its topic.
+    pub(crate) fn reads(&self, queue: &MessageQueue) -> bool {
+        let name = || (queue.broker().to_owned(), queue.id().cast_signed());
+        self.queues.as_ref().is_none_or(|chosen| chosen.contains(&name()))
+    }
+
     /// Whether some other consumer could make this one wait.
     pub(crate) fn may_wait(&self) -> bool {
         self.waits && (self.method == ReadMethod::Pop || !(self.is_broadcast || self.takes_all()))
@@ -145,7 +185,7 @@ impl Reading {
         }
     }
 
-    fn takes_all(&self) -> bool {
+    pub(crate) fn takes_all(&self) -> bool {
         matches!(self.filter(), ("TAG", tags) if tags.is_empty())
     }
 

@@ -47,7 +47,7 @@ impl Brokers {
         self.members.keys().map(|(connection, _)| *connection).collect()
     }
 
-    fn ids_at(&self, server: &Server, group: Option<&str>) -> Vec<String> {
+    pub(super) fn ids_at(&self, server: &Server, group: Option<&str>) -> Vec<String> {
         let members =
             self.members_at(server).filter(|member| group.is_none_or(|group| member.group == group));
         members.map(|member| &member.id).chain(&self.other_members).cloned().collect()
@@ -83,6 +83,9 @@ impl Brokers {
         }
         if self.broker(broker).lacks_group {
             return;
+        }
+        for data in body["consumerDataSet"].as_array().into_iter().flatten() {
+            self.subscribe(&caller.server, &id, data);
         }
         for group in groups("consumerDataSet") {
             self.create_retry_topic(&group, broker);

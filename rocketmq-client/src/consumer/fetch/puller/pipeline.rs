@@ -179,7 +179,9 @@ impl<'a> Pipeline<'a> {
         let asked = Asked { offset, messages, flight: forecast.depth.begin(Instant::now()) };
         self.sent = self.sent.wrapping_add(1);
         self.pulls.insert(offset, Pull { asked, credit, arrived: None });
-        self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
+        let filter = &target.queue.topic().settings.filter;
+        self.in_flight
+            .push(Box::pin(async move { (offset, target.pull_stored(offset, messages, filter).await) }));
     }
 
     /// Stores the response to the pull at `from` until its turn. Returns false if the response does not

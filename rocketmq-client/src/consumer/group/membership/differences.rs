@@ -40,11 +40,16 @@ impl Comparison {
         self.others = others;
     }
 
-    /// Logs each difference from `own`, once a minute.
-    pub(super) async fn run(&mut self, member: &Member, own: &ConsumerData, peer: &Peer) {
+    /// Logs each difference from `own`, once a minute. Returns what the server has stored, if it was read.
+    pub(super) async fn run(
+        &mut self,
+        member: &Member,
+        own: &ConsumerData,
+        peer: &Peer,
+    ) -> Option<ConsumerConnections> {
         self.has_newcomer = false;
         if self.others.is_empty() {
-            return;
+            return None;
         }
         let Member { client, group, optional_requests, .. } = member;
         let request = GetConsumerConnections { group: &own.group_name };
@@ -59,7 +64,7 @@ impl Comparison {
         let stored = match optional_requests.call(OptionalRequest::Comparison, peer, call, warn).await {
             Ok(stored) if !stored.connection_set.is_empty() => stored,
             // The membership task reports a failing server.
-            Ok(_) | Err(_) => return,
+            Ok(_) | Err(_) => return None,
         };
         for difference in differences(own, &stored).into_iter().take(MAX_LINES) {
             if client.log.is_due(&format!("{group} {difference}")) {
@@ -72,6 +77,7 @@ impl Comparison {
                 );
             }
         }
+        Some(stored)
     }
 }
 

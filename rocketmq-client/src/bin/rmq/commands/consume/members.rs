@@ -2,7 +2,7 @@
 
 use rocketmq_client::{
     Client,
-    cli_bridge::{RunningMembers, Visitor, running_members},
+    cli_bridge::{ConsumerKind, RunningMembers, running_members},
 };
 use tokio::sync::OnceCell;
 
@@ -23,17 +23,17 @@ impl Members {
 
     /// Must run before the consumer is built, since the other members can see it from then on.
     pub(super) async fn check(&self, client: &Client, args: &ConsumeArgs) -> Result<(), CommandError> {
-        let visitor = match args.mode {
+        let kind = match args.mode {
             _ if args.ignore_other_members => return Ok(()),
             // A read-only consumer affects no member.
             ModeArg::Pull if args.ack == AckArg::None => return Ok(()),
-            ModeArg::Pull => Visitor::Pull,
-            ModeArg::Pop => Visitor::Pop,
-            ModeArg::Group if args.broadcast.is_some() => Visitor::BroadcastingMember,
-            ModeArg::Group => Visitor::Member,
+            ModeArg::Pull => ConsumerKind::Pull,
+            ModeArg::Pop => ConsumerKind::Pop,
+            ModeArg::Group if args.broadcast.is_some() => ConsumerKind::BroadcastingMember,
+            ModeArg::Group => ConsumerKind::Member,
         };
         let members = self.get(client, args).await;
-        match args.topics.iter().find_map(|topic| members.conflict(topic, &filter(args), visitor)) {
+        match args.topics.iter().find_map(|topic| members.conflict(topic, &filter(args), kind)) {
             Some(conflict) => Err(CommandError::usage(format_args!("{conflict}. {ADVICE}"))),
             None => Ok(()),
         }

@@ -6,11 +6,13 @@ use std::{collections::BTreeMap, time::Duration};
 use rocketmq_transport::{Excerpt, Peer};
 use tokio::time::timeout;
 
-use super::{gate::reason, requests};
 use crate::{
     address::identity::takes_a_share,
-    cluster::time_limit::TimeLimit,
-    consumer::filter::MessageFilter,
+    cluster::time_limit::{MAX_SILENCE, TimeLimit},
+    consumer::{
+        filter::MessageFilter,
+        members::{claims::reason, requests},
+    },
     core::{ClientCore, registration::member_lists::MemberLists},
     message::namespace::Namespace,
     protocol::admin::reading::{ReadMethod, Reading},
@@ -19,7 +21,7 @@ use crate::{
 
 /// The kind of consumer with which a command would read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visitor {
+pub enum ConsumerKind {
     /// An unordered `PopConsumer`.
     Pop,
     /// A `PullConsumer` of all queues that commits its offsets.
@@ -51,12 +53,15 @@ pub struct RunningMembers {
 
 impl RunningMembers {
     /// Asks each member that a broker of `topics` lists.
-    pub(crate) async fn ask(client: &ClientCore, group: &str, topics: &[String]) -> Self {
+    pub(super) async fn ask(client: &ClientCore, group: &str, topics: &[String]) -> Self {
         let members = list(client, group, topics, LIST_TIMEOUT).await;
         let mut readings = BTreeMap::from_iter(members.keys().map(|id| (id.clone(), Vec::new())));
         let ask_all = async {
             for ((id, server), reported) in members.iter().zip(readings.values_mut()) {
-                *reported = requests::ask(client, server, group, id).await.unwrap_or_default();
+                // A command asks only once, so it need not wait until the broker gives up on a frozen member.
+                if let Ok(Ok(answer)) = timeout(MAX_SILENCE, requests::ask(client, server, group, id)).await {
+                    *reported = answer;
+                }
             }
         };
         _ = timeout(ASK_TIMEOUT, ask_all).await;
@@ -75,21 +80,22 @@ impl RunningMembers {
         self.readings.iter().any(|(id, readings)| kind_of(id, readings) == kind)
     }
 
-    /// Says why a member or the `visitor` would wait for the other, if the visitor read `topic`.
+    /// Says why a member or a consumer of this `kind` would wait for the other, if that consumer read
+    /// `topic`.
     #[must_use]
-    pub fn conflict(&self, topic: &str, filter: &MessageFilter, visitor: Visitor) -> Option<String> {
+    pub fn conflict(&self, topic: &str, filter: &MessageFilter, kind: ConsumerKind) -> Option<String> {
         let (expression_type, expression) = filter.expression();
         let own = Reading {
             topic: self.namespace.qualify(topic).into_owned(),
             expression_type: expression_type.into(),
             expression: expression.into_owned(),
             queues: None,
-            method: if visitor == Visitor::Pop { ReadMethod::Pop } else { ReadMethod::Pull(0) },
-            is_broadcast: visitor == Visitor::BroadcastingMember,
+            method: if kind == ConsumerKind::Pop { ReadMethod::Pop } else { ReadMethod::Pull(0) },
+            is_broadcast: kind == ConsumerKind::BroadcastingMember,
             waits: true,
         };
         // Pull and POP consumers do not register beside members that divide the queues.
-        let is_listed = matches!(visitor, Visitor::Member | Visitor::BroadcastingMember)
+        let is_listed = matches!(kind, ConsumerKind::Member | ConsumerKind::BroadcastingMember)
             || !self.readings.keys().any(|id| takes_a_share(id));
         for (id, readings) in &self.readings {
             let member = Excerpt::text(id);
@@ -114,7 +120,7 @@ impl RunningMembers {
 
 /// The ids of the other members of `group` at the brokers of `topics`, each with a server that lists it.
 /// `limit` applies to a topic's route, and again to its brokers' lists.
-pub(crate) async fn list(
+pub(super) async fn list(
     client: &ClientCore,
     group: &str,
     topics: &[String],

@@ -1,0 +1,105 @@
+//! The other members from which a consumer would take messages of one topic. Each of them has a *claim*.
+
+use std::{collections::BTreeSet, mem, time::Duration};
+
+use rocketmq_transport::Excerpt;
+use tokio::time::Instant;
+
+use crate::{
+    address::identity::is_ours,
+    consumer::{filter::MessageFilter, long_poll::HOLD_INTERVAL},
+    message::queue::MessageQueue,
+    protocol::admin::reading::{Conflict, Reading},
+};
+
+/// Another member, and how it reads the topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Claim {
+    pub(super) member: String,
+    pub(super) reading: Reading,
+    pub(super) conflict: Conflict,
+}
+
+/// The claims on a topic at one time. There is at least one.
+#[derive(Debug)]
+pub(crate) struct Claims {
+    pub(super) all: Vec<Claim>,
+    /// Selects the messages of the consumer and of those members. A pull with it shows what is disputed.
+    pub(crate) filter: MessageFilter,
+}
+
+/// Keeps each claim for a while after it was last seen.
+#[derive(Default)]
+pub(super) struct ClaimHistory {
+    current: Vec<Claim>,
+    /// The claims that are no longer seen, each with the time at which it expires.
+    ended: Vec<(Claim, Instant)>,
+}
+
+impl Claim {
+    /// Whether the member may want messages of `queue`. One of another library reports only the queues that
+    /// it has at the moment, and may get others in a rebalance.
+    pub(super) fn concerns(&self, queue: &MessageQueue) -> bool {
+        !is_ours(&self.member) || self.reading.reads(queue)
+    }
+
+    /// How long the claim outlasts its member.
+    fn grace_period(&self) -> Duration {
+        match self.conflict {
+            Conflict::Filter => RECONNECTION,
+            // A broker serves a held pull even if its member has left.
+            Conflict::Pulls(poll_time) => poll_time + HOLD_INTERVAL,
+        }
+    }
+}
+
+impl Claims {
+    /// The claims against the consumer that reads as `own`. `None` if there are none.
+    pub(super) fn new(own: &Reading, all: Vec<Claim>) -> Option<Self> {
+        let readings = all.iter().map(|claim| &claim.reading).chain([own]);
+        let filter = match Option::<Vec<_>>::from_iter(readings.map(Reading::tags)) {
+            Some(tags) => MessageFilter::tags(BTreeSet::from_iter(tags.into_iter().flatten())),
+            None => MessageFilter::All,
+        };
+        (!all.is_empty()).then_some(Self { all, filter })
+    }
+
+    /// Whether one of the members wants a message of `queue` with `tag`.
+    pub(crate) fn cover(&self, queue: &MessageQueue, tag: Option<&str>) -> bool {
+        self.on_message(queue, tag).is_some()
+    }
+
+    pub(super) fn on_message(&self, queue: &MessageQueue, tag: Option<&str>) -> Option<&Claim> {
+        let wants = |other: &Reading| other.tags().is_none_or(|tags| tag.is_some_and(|it| tags.contains(it)));
+        self.all.iter().rfind(|claim| claim.concerns(queue) && wants(&claim.reading))
+    }
+}
+
+impl ClaimHistory {
+    /// Records the `current` claims, and returns all that count, the current ones last. None expires unless
+    /// the consumer `knows_all` members, since a member may have returned under a new id.
+    pub(super) fn update(&mut self, current: Vec<Claim>, knows_all: bool) -> Vec<Claim> {
+        let now = Instant::now();
+        for claim in mem::replace(&mut self.current, current) {
+            let end = now + claim.grace_period();
+            self.ended.push((claim, end));
+        }
+        self.ended.retain(|(claim, end)| !self.current.contains(claim) && (!knows_all || now < *end));
+        self.ended.iter().map(|(claim, _)| claim).chain(&self.current).cloned().collect()
+    }
+}
+
+/// Says why the consumer that reads as `own` waits for the member that reads as `other`.
+pub(crate) fn reason(own: &Reading, other: &Reading, conflict: Conflict) -> String {
+    match conflict {
+        Conflict::Filter => format!(
+            "its filter `{}` selects messages that `{}` would skip for the whole group",
+            Excerpt::text(if other.expression.is_empty() { "*" } else { &other.expression }),
+            Excerpt::text(&own.expression)
+        ),
+        Conflict::Pulls(_) => "it pulls the topic, and POP can skip pulled messages".into(),
+    }
+}
+
+/// How long a member may be missing from the list because it is reconnecting.
+const RECONNECTION: Duration = Duration::from_secs(5);

@@ -1,0 +1,168 @@
+//! Which members a consumer asks, and what it makes of their silence.
+
+use std::collections::BTreeSet;
+
+use rocketmq_client::MessageFilter;
+use tokio::time::{Instant, sleep};
+
+use super::{KINDS, Kind, cluster, consumer, join, popping, push_report, reads_within, run, running, waits};
+use crate::support::{
+    group_brokers::RUNNING_INFO,
+    group_network::{Cluster, Fault, GROUP, within},
+    network::MEMBERS,
+    values::{MINUTE, SECOND},
+};
+
+/// Adds members that brokers list, and that do not respond.
+fn freeze(cluster: &Cluster, members: usize) {
+    for id in (0..members).map(|number| format!("frozen-{number}@noshare")) {
+        join(cluster, &id, String::new());
+        cluster.brokers().subscriptions.frozen.insert(id);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_without_a_filter_asks_nobody_for_a_minute_after_a_silence() {
+    let cluster = cluster();
+    freeze(&cluster, 8);
+    let (host, consumer) = running(&cluster, Kind::Pop, "*");
+    assert!(reads_within(&cluster, &consumer, 11 * SECOND).await);
+    sleep(58 * SECOND).await;
+    assert_eq!(host.seen(RUNNING_INFO).len(), 1);
+    sleep(5 * SECOND).await;
+    assert_eq!(host.seen(RUNNING_INFO).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn frozen_pop_consumers_do_not_hide_a_member_that_pulls() {
+    let cluster = cluster();
+    freeze(&cluster, 8);
+    join(&cluster, "java", push_report("TAG", "*", "mqTable"));
+    let (_, consumer) = running(&cluster, Kind::Pop, "*");
+    assert!(within(SECOND, || waits(&consumer)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_with_a_filter_asks_each_member_and_holds_one_thread_of_the_broker() {
+    for kind in KINDS {
+        let cluster = cluster();
+        freeze(&cluster, 8);
+        let (host, consumer) = running(&cluster, kind, "A");
+        assert!(reads_within(&cluster, &consumer, 23 * SECOND).await, "{kind:?}");
+        // A member that has just joined is alive, and need not wait for its turn.
+        join(&cluster, "new@noshare", popping("*"));
+        sleep(20 * SECOND).await;
+        let asked =
+            || host.seen(RUNNING_INFO).into_iter().filter_map(|it| Some(it.field("clientId")?.into()));
+        assert!(asked().any(|id: String| id == "new@noshare"), "{kind:?}");
+        sleep(MINUTE).await;
+        assert_eq!(BTreeSet::from_iter(asked()).len(), 9, "{kind:?}");
+        assert_eq!(cluster.brokers().subscriptions.max_held_threads, 1, "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_beside_two_frozen_members_skips_nothing_of_a_live_one() {
+    for kind in KINDS {
+        let cluster = cluster();
+        freeze(&cluster, 2);
+        join(&cluster, "live@noshare", popping("A||B"));
+        let (_, consumer) = running(&cluster, kind, "A");
+        assert!(!reads_within(&cluster, &consumer, MINUTE).await && waits(&consumer), "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_with_equal_subscriptions_ask_nothing_and_one_answer_covers_its_equals() {
+    let cluster = Cluster::with(4, 0);
+    cluster.brokers().subscriptions.are_kept = true;
+    let _members = Vec::from_iter((0..10).map(|_| running(&cluster, Kind::Group, "A || B")));
+    sleep(10 * MINUTE).await;
+    assert_eq!(cluster.brokers().subscriptions.forwarded, 0);
+    let _canary = running(&cluster, Kind::Group, "A");
+    sleep(10 * MINUTE).await;
+    assert!(cluster.brokers().subscriptions.forwarded <= 10);
+    let (host, _second) = running(&cluster, Kind::Group, "A || B");
+    sleep(MINUTE).await;
+    assert_eq!(host.seen(RUNNING_INFO).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_id_of_a_member_has_a_digest_of_what_its_subscriptions_mean() {
+    let digest = |subscriptions: &[(&str, &str)]| {
+        let client = Cluster::default().host().client().instance_name("pod-7").build().unwrap();
+        let member = subscriptions.iter().fold(client.group_consumer(GROUP), |member, (topic, tags)| {
+            member.subscribe(*topic, MessageFilter::TagExpression((*tags).into()))
+        });
+        let id = member.build().unwrap().member_id().to_owned();
+        // Earlier releases recognise a member by this suffix, and allocation strategies by its name.
+        let (_, unique) = id.strip_suffix("@handover").unwrap().split_once("@pod-7#").unwrap();
+        let (number, digest) = unique.split_once('-').unwrap();
+        assert!(u64::from_str_radix(number, 16).is_ok(), "{id}");
+        digest.to_owned()
+    };
+    // Later releases must compute the same digest.
+    assert_eq!(digest(&[("orders", "A || B"), ("refunds", "*")]), "2572b6aadc0cda0e");
+    assert_eq!(
+        digest(&[("refunds", ""), ("orders", "B||A")]),
+        digest(&[("orders", "A||B"), ("refunds", "*")])
+    );
+    let different: [&[_]; 5] = [
+        &[("orders", "A || B")],
+        &[("orders", "AB")],
+        &[("orders", "*")],
+        &[("orders", "A"), ("refunds", "B")],
+        &[("orders", "B"), ("refunds", "A")],
+    ];
+    assert_eq!(BTreeSet::from_iter(different.map(digest)).len(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_answer_is_no_answer() {
+    for kind in KINDS {
+        let cluster = cluster();
+        join(&cluster, "go", String::new());
+        let (host, consumer) = running(&cluster, kind, "A");
+        sleep(10 * SECOND).await;
+        join(&cluster, "go", popping("A||B"));
+        sleep(6 * SECOND).await;
+        assert!(host.seen(RUNNING_INFO).len() <= 6, "{kind:?}");
+        super::store(&cluster, 0, &["B"]);
+        assert!(within(SECOND, || waits(&consumer)).await, "{kind:?}");
+        cluster.brokers().reports.insert("go".into(), String::new());
+        assert!(!within(MINUTE, || !waits(&consumer)).await, "{kind:?}: the last answer stands");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_start_of_pop_knows_whether_a_member_pulls_and_its_questions_are_not_repeated() {
+    for (table, pulls) in [("mqTable", true), ("mqPopTable", false)] {
+        let cluster = cluster();
+        join(
+            &cluster,
+            "1@2#3@handover",
+            push_report("TAG", "*", table).replace("orders", if pulls { "orders" } else { "other" }),
+        );
+        let host = cluster.host();
+        host.fail(RUNNING_INFO, Fault::Delay(2 * SECOND));
+        let consumer = consumer(&host.client().build().unwrap(), Kind::Pop, "*");
+        consumer.start().await.unwrap();
+        assert_eq!((waits(&consumer), host.seen(RUNNING_INFO).len()), (pulls, 1));
+        assert_eq!(reads_within(&cluster, &run(consumer), SECOND).await, !pulls);
+        assert_eq!(host.seen(RUNNING_INFO).len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silence_neither_fails_the_start_of_pop_nor_delays_it_beyond_its_timeout() {
+    for (frozen, lost, limit) in
+        [(0, None, 0), (3, None, 10), (3, Some(RUNNING_INFO), 10), (0, Some(MEMBERS), 10)]
+    {
+        let cluster = cluster();
+        freeze(&cluster, frozen);
+        let (host, began) = (cluster.host(), Instant::now());
+        lost.into_iter().for_each(|code| host.fail(code, Fault::Lose));
+        consumer(&host.client().build().unwrap(), Kind::Pop, "A").start().await.unwrap();
+        assert!(began.elapsed() <= limit * SECOND + SECOND / 10, "{frozen} {lost:?}: {:?}", began.elapsed());
+    }
+}

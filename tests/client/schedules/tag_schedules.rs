@@ -1,0 +1,261 @@
+//! Rolling deployments that add, remove or replace a tag, also with a frozen canary or a rollback. Every
+//! version wants the tag `A`. The invariants:
+//!
+//! - No message is skipped that a member wants which has been running since before it was stored.
+//! - A message with `A` is delivered promptly while a live member owns its queue, unless it is behind a
+//!   message about which the versions differ.
+//! - Brokers forward at most one question for each member, and none before the versions differ.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use fastrand::Rng;
+use rocketmq_client::{GroupConsumer, MessageFilter, MessageQueue, QueuePosition};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    delivery_schedules::{
+        seeded::{stream, with_runtime},
+        seeds,
+    },
+    figures::Figures,
+};
+use crate::support::{
+    group_brokers::{PullResponses, RUNNING_INFO},
+    group_network::{ANY, Cluster, Fault, GROUP, Host, record_of, run},
+    network::{MS, lock},
+    values::{MINUTE, SECOND},
+};
+
+type Tags = &'static [&'static str];
+
+/// The tags before and after a deployment.
+const CHANGES: [(Tags, Tags); 3] = [(&["A"], &["A", "B"]), (&["A", "B"], &["A"]), (&["A", "B"], &["A", "C"])];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Twist {
+    None,
+    FrozenCanary,
+    Rollback,
+}
+
+#[test]
+#[ignore = "long: tests/run series has it"]
+fn a_change_of_tags_skips_nothing_and_delays_only_what_is_disputed_in_any_schedule() {
+    let mut failures = Vec::new();
+    for seed in seeds(18) {
+        let (figures, violations) = with_runtime(seed, |runtime| runtime.block_on(deploy(seed)));
+        figures.save(seed, "tags");
+        failures.extend(violations.first().map(|violation| format!("SEEDS={seed}: {violation}")));
+    }
+    assert!(failures.is_empty(), "{} schedules fail:\n{}", failures.len(), failures.join("\n"));
+}
+
+async fn deploy(seed: u64) -> (Figures, Vec<String>) {
+    let began = Instant::now();
+    let (old, new) = CHANGES[seed as usize % 3];
+    let twist = [Twist::None, Twist::FrozenCanary, Twist::Rollback][seed as usize / 3 % 3];
+    // Without questions, as behind the proxy, members learn only of a filter that includes their own.
+    let can_ask = (seed / 9).is_multiple_of(2) || new.contains(&"C");
+    let mut group = Group::new(seed, can_ask);
+    (0..3).for_each(|_| group.join(old));
+    group.pass(20 * SECOND).await;
+    group.limit_questions(0);
+    if twist == Twist::FrozenCanary {
+        group.join(new);
+        group.pass(3 * SECOND).await;
+        group.freeze_newest();
+        group.pass(30 * SECOND).await;
+    }
+    let replaced = if twist == Twist::Rollback { group.rng.usize(1..=3) } else { 3 };
+    group.replace(replaced, old, new).await;
+    if twist == Twist::Rollback {
+        group.replace(replaced, new, old).await;
+    }
+    group.pass(if twist == Twist::FrozenCanary { 2 * MINUTE } else { 20 * SECOND }).await;
+    group.is_sending = false;
+    group.pass(30 * SECOND).await;
+    group.limit_questions(group.cluster.hosts());
+    for (name, queue) in group.cluster.brokers().queues.iter().filter(|(name, _)| name.topic() == "orders") {
+        if queue.committed.unwrap_or(0) != queue.records.len() {
+            group.violations.push(format!("{name} stays at {:?}", queue.committed));
+        }
+    }
+    let redeliveries = lock(&group.deliveries).values().map(|count| count - 1).sum();
+    (Figures { failed_sends: 0, duplicates: 0, redeliveries, time: began.elapsed() }, group.violations)
+}
+
+struct Member {
+    host: Host,
+    consumer: GroupConsumer,
+    tags: Tags,
+    since: Instant,
+}
+
+/// A message that is neither delivered nor committed.
+struct Pending {
+    queue: MessageQueue,
+    offset: usize,
+    tag: &'static str,
+    stored: Instant,
+    /// Since when nothing has excused its delay.
+    due: Instant,
+}
+
+struct Group {
+    cluster: Cluster,
+    rng: Rng,
+    can_ask: bool,
+    is_sending: bool,
+    /// The live members, oldest first.
+    members: Vec<Member>,
+    frozen: Option<Member>,
+    /// By the index of the record.
+    pending: BTreeMap<usize, Pending>,
+    deliveries: Arc<Mutex<BTreeMap<usize, usize>>>,
+    violations: Vec<String>,
+}
+
+impl Group {
+    fn new(seed: u64, can_ask: bool) -> Self {
+        let cluster = Cluster::default();
+        (0..QUEUES).for_each(|number| cluster.fill(&queue(number), 0));
+        let mut brokers = cluster.brokers();
+        brokers.responses = PullResponses::Apache;
+        brokers.allows_skips = true;
+        brokers.subscriptions.are_kept = true;
+        drop(brokers);
+        tokio::spawn(cluster.clone().run_timers());
+        Self {
+            cluster,
+            rng: stream(seed, "deployment"),
+            can_ask,
+            is_sending: true,
+            members: Vec::new(),
+            frozen: None,
+            pending: BTreeMap::new(),
+            deliveries: Arc::default(),
+            violations: Vec::new(),
+        }
+    }
+
+    fn join(&mut self, tags: Tags) {
+        let host = self.cluster.host();
+        host.path().max_latency = self.rng.u64(..20);
+        host.path().keeps_no_history = true;
+        if !self.can_ask {
+            host.fail(RUNNING_INFO, Fault::Refuse(3, "not supported"));
+        }
+        let builder = host.client().build().expect("valid settings").group_consumer(GROUP);
+        let builder = builder.subscribe("orders", MessageFilter::tags(tags.iter().copied()));
+        let consumer = builder.start(QueuePosition::Earliest).build().expect("valid settings");
+        let deliveries = Arc::clone(&self.deliveries);
+        run(&consumer, move |message| {
+            *lock(&deliveries).entry(record_of(&message)).or_default() += 1;
+            async { Ok(()) }
+        });
+        self.members.push(Member { host, consumer, tags, since: Instant::now() });
+    }
+
+    fn freeze_newest(&mut self) {
+        let member = self.members.pop().expect("a member");
+        member.host.heal();
+        member.host.fail(ANY, Fault::Lose);
+        self.cluster.brokers().subscriptions.frozen.insert(member.consumer.member_id().into());
+        self.frozen = Some(member);
+    }
+
+    /// Replaces `count` members, one at a time. Each new one starts before or after the old one stops.
+    async fn replace(&mut self, count: usize, old: Tags, new: Tags) {
+        for _ in 0..count {
+            let overlaps = self.rng.bool();
+            if overlaps {
+                self.join(new);
+                self.pause(5_000).await;
+            }
+            let index = self.members.iter().position(|member| member.tags == old).expect("an old member");
+            let consumer = self.members.remove(index).consumer;
+            tokio::spawn(async move { consumer.shutdown(30 * SECOND).await });
+            if !overlaps {
+                self.pause(5_000).await;
+                self.join(new);
+            }
+            self.pause(15_000).await;
+        }
+    }
+
+    async fn pause(&mut self, max_ms: u32) {
+        let time = self.rng.u32(..max_ms) * MS;
+        self.pass(time).await;
+    }
+
+    /// Sends messages and checks the invariants for `time`.
+    async fn pass(&mut self, time: Duration) {
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            if self.is_sending {
+                self.send();
+            }
+            sleep(250 * MS).await;
+            self.check();
+        }
+    }
+
+    /// Only half of the queues get the tags about which the versions differ.
+    fn send(&mut self) {
+        let number = self.rng.u32(..QUEUES);
+        let tag = ["unwanted", "A", "A", "A", "B", "C"][self.rng.usize(..if number % 4 < 2 { 6 } else { 4 })];
+        let (queue, now, mut brokers) = (queue(number), Instant::now(), self.cluster.brokers());
+        let offset = brokers.queue(&queue).records.len();
+        let record = brokers.send(&queue, offset);
+        record.tag = Some(tag.into());
+        self.pending.insert(record.message, Pending { queue, offset, tag, stored: now, due: now });
+    }
+
+    fn check(&mut self) {
+        let owned = Vec::from_iter(self.members.iter().flat_map(|member| member.consumer.assignment()));
+        let (mut brokers, deliveries) = (self.cluster.brokers(), lock(&self.deliveries));
+        // A member that starts beside a frozen one may first have to wait for its answer.
+        let limit = if self.frozen.is_some() { 12 * SECOND } else { 2 * SECOND };
+        let mut disputed = Vec::new();
+        self.pending.retain(|record, message| {
+            let Pending { queue, offset, tag, stored, due } = message;
+            let is_passed = brokers.queue(queue).committed > Some(*offset);
+            if deliveries.contains_key(record) {
+                return false;
+            }
+            let wants = |member: &Member| member.tags.contains(tag) && member.since + NOTICE <= *stored;
+            if is_passed && (*tag == "A" || self.members.iter().any(wants)) {
+                self.violations.push(format!("offset {offset} of {queue} with {tag} is skipped"));
+            }
+            if *tag != "A" || !owned.contains(queue) || disputed.contains(queue) {
+                *due = Instant::now();
+            } else if due.elapsed() > limit {
+                self.violations.push(format!("offset {offset} of {queue} is held up"));
+                return false;
+            }
+            if ["B", "C"].contains(tag) {
+                disputed.push(queue.clone());
+            }
+            !is_passed
+        });
+    }
+
+    fn limit_questions(&mut self, limit: usize) {
+        let forwarded = self.cluster.brokers().subscriptions.forwarded;
+        if forwarded > limit {
+            self.violations.push(format!("{forwarded} questions are forwarded, and {limit} allowed"));
+        }
+    }
+}
+
+fn queue(number: u32) -> MessageQueue {
+    MessageQueue::new("orders", ["a", "b"][number as usize % 2], number / 2)
+}
+
+const QUEUES: u32 = 8;
+/// How long the others may take to learn of a member that has started.
+const NOTICE: Duration = Duration::from_secs(1);
