@@ -104,6 +104,19 @@ async fn nested_merge_keys_cannot_fill_the_memory() {
 }
 
 #[tokio::test]
+async fn aliases_of_a_long_tag_cannot_fill_the_memory() {
+    let (tag, aliases) = ("t".repeat(500_000), "*a,".repeat(10_000));
+    for node in [format!("!{tag} 1"), format!("[!{tag} 1]"), format!("!<{tag}> {{}}")] {
+        for uses in [format!("[{aliases}]"), format!("{{<<: {{c: [{aliases}]}}}}")] {
+            let folder = folder_with("a.yaml", format!("a: &a {node}\nb: {uses}"));
+            assert_ended(&capped(&folder, "topic list --config a.yaml").await, 2, "exceeds a limit for YAML");
+        }
+    }
+    let folder = folder_with("a.yaml", format!("a: &a !vault secret\nb: [{aliases}]"));
+    assert_ended(&capped(&folder, "topic list --config a.yaml").await, 2, "no section has `namesrv`");
+}
+
+#[tokio::test]
 async fn placeholders_cannot_fill_the_memory() {
     let folder = folder_with("a.json", format!(r#"{{"namesrv": [{}""]}}"#, r#""${LONG}","#.repeat(50_000)));
     assert_ended(&capped(&folder, "topic list --config a.json").await, 2, "expand to more than 1 MiB");

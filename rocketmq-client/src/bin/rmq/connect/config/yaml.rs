@@ -1,9 +1,14 @@
 //! Loads YAML. Errors give a line number and at most a key, because the file contains secrets.
 
+use std::collections::HashMap;
+
 use rocketmq_transport::Excerpt;
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
-use serde_saphyr::{Error, ExternalMessageSource, NonFiniteFloatPolicy, granit_parser::ErrorKind};
+use serde_saphyr::{
+    Error, ExternalMessageSource, NonFiniteFloatPolicy,
+    granit_parser::{ErrorKind, Event, Parser},
+};
 
 use super::settings::safe_key;
 use crate::input::bounded::BoundedValues;
@@ -11,6 +16,7 @@ use crate::input::bounded::BoundedValues;
 /// Loads a file with at most one document, and resolves its aliases and merge keys.
 pub(super) fn parse(text: &str, values: &mut BoundedValues) -> Result<Value, String> {
     check_line_breaks(text)?;
+    check_expanded_text(text)?;
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_depth: MAX_DEPTH,
@@ -40,10 +46,6 @@ pub(super) fn parse(text: &str, values: &mut BoundedValues) -> Result<Value, Str
 /// The library's own texts quote the file.
 fn describe(error: &Error) -> String {
     let line = error.location().map(|at| format!(" in line {}", at.line())).unwrap_or_default();
-    let exceeded = format!(
-        "it exceeds a limit for YAML{line}: {MAX_DEPTH} levels of nesting, {MAX_NODES} keys and values, or \
-         {MAX_TEXT_MIB} MiB of text, with its aliases expanded"
-    );
     match error.original_error() {
         Error::DuplicateMappingKey { key, .. } => {
             format!("the key `{}` is repeated{line}", Excerpt::name(safe_key(key.as_deref().unwrap_or(""))))
@@ -54,11 +56,50 @@ fn describe(error: &Error) -> String {
         Error::MultipleDocuments { .. } => {
             format!("it is not a single valid YAML document: another begins{line}")
         }
-        Error::Budget { .. } | Error::RecursiveReferencesRequireWeakTypes { .. } => exceeded,
+        Error::Budget { .. } | Error::RecursiveReferencesRequireWeakTypes { .. } => exceeded(&line),
         // The parser reads ahead, so it can reach its own, higher limit of nesting first.
-        Error::ExternalMessage { source, .. } if is_too_deep(source) => exceeded,
+        Error::ExternalMessage { source, .. } if is_too_deep(source) => exceeded(&line),
         _ => format!("it is not valid YAML{line}"),
     }
+}
+
+fn exceeded(place: &str) -> String {
+    format!(
+        "it exceeds a limit for YAML{place}: {MAX_DEPTH} levels of nesting, {MAX_NODES} keys and values, or \
+         {MAX_TEXT_MIB} MiB of text, with its aliases expanded"
+    )
+}
+
+/// Refuses a file whose scalars and tags exceed [`MAX_TEXT_MIB`] once its aliases are expanded. The library's
+/// budget leaves out the tags. Syntax errors are left to the library.
+fn check_expanded_text(text: &str) -> Result<(), String> {
+    let mut total = 0;
+    // The expanded size of each node, by its anchor.
+    let mut sizes = HashMap::new();
+    // The anchor of each open list or table, and the total before it.
+    let mut open = Vec::new();
+    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
+        let before = total;
+        total += event.tag().map_or(0, |tag| tag.handle().len() + tag.suffix().len());
+        match &event {
+            Event::Scalar { value, anchor_id, .. } => {
+                total += value.len();
+                sizes.insert(*anchor_id, total - before);
+            }
+            Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
+                open.push((*anchor_id, before));
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                sizes.extend(open.pop().map(|(anchor_id, before)| (anchor_id, total - before)));
+            }
+            Event::Alias { anchor_id, .. } => total += sizes.get(anchor_id).copied().unwrap_or(0),
+            _ => {}
+        }
+        if total > MAX_TEXT_MIB << 20 {
+            return Err(exceeded(&format!(" in line {}", span.start.line())));
+        }
+    }
+    Ok(())
 }
 
 fn is_too_deep(source: &ExternalMessageSource) -> bool {
