@@ -9,7 +9,8 @@ pub fn wrap(text: &str, columns: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut rest = Some(text);
     while let Some(text) = rest {
-        let command_end = text.strip_prefix("`rmq ").and_then(|_| text[1..].find('`')).map_or(0, |at| at + 1);
+        let is_command = text.starts_with("`rmq ") || text.starts_with("`mqadmin ");
+        let command_end = if is_command { text[1..].find('`').map_or(0, |at| at + 1) } else { 0 };
         let end = text[command_end..].find(' ').map_or(text.len(), |at| command_end + at);
         let word = &text[..end];
         match lines.last_mut() {

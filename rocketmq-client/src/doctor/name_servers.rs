@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::operation::OperationError,
-    observe::command::fill_all,
+    observe::command::{fill, fill_all},
     protocol::{
         admin::cluster_info::ListBrokers,
         code,
@@ -202,14 +202,19 @@ fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
 fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let all = views.iter().flat_map(|view| &view.route.queue_datas);
     let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
-    let remedy = "Unless the broker is being drained, restore the permission with `rmq topic create --topic \
-                  TOPIC --broker BROKER --update --permission read-write`, adding --queues if the topic has \
-                  none there. After mqadmin wipeWritePerm, run `mqadmin addWritePerm -b` with the broker's name instead. \
-                  Permissions can also be removed by brokerPermission, or when a replica acts as master.";
+    // mqadmin's `-n` separates the name servers with semicolons.
+    let name_servers = Vec::from_iter(views.iter().map(|view| view.peer.to_string())).join(";");
+    let add_permission = format!("mqadmin addWritePerm -n '{}' -b BROKER", name_servers.replace('\'', ""));
     for (broker, queues) in distinct {
         // These commands show no plan, so they must not reach another broker, which may be closed on purpose.
         let at_broker = |remedy: &str| fill_all(remedy, &[("BROKER", Some(&queues.broker_name))]);
-        let remedy = &at_broker(remedy);
+        let remedy = &at_broker(&format!(
+            "Unless the broker is being drained, restore the permission with `rmq topic create --topic TOPIC \
+             --broker BROKER --update --permission read-write`, adding --queues if the topic has none there. \
+             After mqadmin wipeWritePerm, run `{}` instead. Permissions can also be removed by \
+             brokerPermission, or when a replica acts as master.",
+            fill(&add_permission, &[("BROKER", Some(&queues.broker_name))])
+        ));
         if queues.perm & TopicRoute::PERM_WRITE == 0 || queues.write_queue_nums <= 0 {
             list.finding(
                 "permissions",

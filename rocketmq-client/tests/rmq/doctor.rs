@@ -238,6 +238,8 @@ async fn the_pasted_remedy_for_one_broker_leaves_the_other_one_closed() {
     let closed = rmq(&format!("topic create --update --permission read -n {arguments}")).await;
     assert_eq!(closed.code, Some(0), "{closed:?}");
     let report = rmq(&format!("doctor -n {arguments}")).await.out;
+    let of_mqadmin = format!("`mqadmin addWritePerm -n '{}' -b broker-1`", cluster.namesrv());
+    assert!(report.contains(&of_mqadmin), "{report}");
     let remedy = report.split('`').find_map(|part| part.strip_prefix("rmq ")).expect(&report);
     assert_eq!(rmq(remedy).await.code, Some(0), "{remedy}");
     finds(&arguments, &["not-writable"]).await;

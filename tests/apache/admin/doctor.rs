@@ -72,7 +72,7 @@ async fn delayed_messages_that_are_not_due_are_counted() {
         let waiting = async || {
             let report = Doctor::at(cluster.namesrv()).run("").await;
             let detail = step(&report, "delayed")["detail"].as_str().unwrap().to_owned();
-            detail.split(' ').next().unwrap().parse::<u64>().expect(&detail)
+            detail.split(' ').filter_map(|word| word.parse::<u64>().ok()).sum::<u64>()
         };
         // Other tests have delayed messages too, but far fewer.
         let expected = waiting().await + 250..;
@@ -84,6 +84,28 @@ async fn delayed_messages_that_are_not_due_are_counted() {
             sleep(Duration::from_millis(200)).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_wait_for_a_time_are_estimated_for_the_named_topic() {
+    let cluster = cluster_for_consumers();
+    let detail = async |topic: &str| {
+        let report = Doctor::at(cluster.namesrv()).run(&format!("-t {topic}")).await;
+        step(&report, "delayed")["detail"].as_str().unwrap().to_owned()
+    };
+    for topic in ["doctor-timers", "doctor-no-timers"] {
+        cluster.create_topic(topic, 1).unwrap();
+    }
+    let line =
+        format!("produce -t doctor-timers --count 7 --delay 1h --timeout 20s -n {}", cluster.namesrv());
+    assert_eq!(rmq::words(&line).await.0, Some(0));
+    let began = Instant::now();
+    while !detail("doctor-timers").await.starts_with("an estimated 7 messages of doctor-timers wait") {
+        assert!(began.elapsed() < PATIENCE, "{}", detail("doctor-timers").await);
+        sleep(Duration::from_millis(200)).await;
+    }
+    let other = detail("doctor-no-timers").await;
+    assert!(other.starts_with("an estimated 0 "), "{other}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
