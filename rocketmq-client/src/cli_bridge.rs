@@ -18,7 +18,7 @@ pub use std::sync::MutexGuard;
 use std::time::Duration;
 
 pub use self::{
-    groups::has_group,
+    groups::{has_group, list_groups, overwrite_offsets, queue_reset},
     ordered_sender::OrderedSender,
     placed_message::{PlacedMessage, keep_stored_bodies},
     running_members::{ConsumerKind, MemberKind, RunningMembers},

@@ -4,6 +4,7 @@ pub(crate) mod commands;
 #[cfg(feature = "slow")]
 mod crash_loop;
 pub(crate) mod doctor;
+mod group_offsets;
 mod offsets;
 mod rmq_input;
 mod scope;

@@ -329,7 +329,8 @@ impl BrokerCaller {
     }
 
     /// Fills in `lag_time` for the queues that are `behind`, by topic. Brokers only report times for physical
-    /// write queues, so for other queues this reads the next message.
+    /// write queues, and fail to in a `BatchCQ` topic with an empty queue. For the other queues, this reads the
+    /// next message.
     async fn add_lag_times(
         &self,
         group: &str,
@@ -339,7 +340,9 @@ impl BrokerCaller {
         let mut lists = Vec::new();
         for &topic in behind.keys() {
             lists.push(async move {
-                Ok(self.read("list of times", &GetTimeSpans { group, topic }).await?.ages())
+                let spans = self.read("list of times", &GetTimeSpans { group, topic }).await;
+                let spans = spans.map(Some).or_else(AdminError::unless_answered)?;
+                Ok(spans.map(|it| it.ages()).unwrap_or_default())
             });
         }
         let ages = self.try_all(lists).await?;

@@ -1,5 +1,7 @@
 //! Listing, creating, changing and deleting consumer groups.
 
+use std::collections::BTreeSet;
+
 use rocketmq_transport::{Excerpt, RequestDeadline};
 
 use super::{
@@ -72,6 +74,7 @@ impl Admin {
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<Vec<GroupListing>>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
+        let list = |broker: BrokerCaller| async move { list(&broker, None).await };
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, list).await)
     }
 
@@ -242,9 +245,13 @@ impl GroupWrite<'_> {
     }
 }
 
-async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {
-    let groups = broker.call(&GetAllGroups).await?;
-    let broker = &broker;
+/// The groups of `broker`, or `only` those with these names, which include the namespace.
+pub(crate) async fn list(
+    broker: &BrokerCaller,
+    only: Option<&BTreeSet<String>>,
+) -> Result<Vec<GroupListing>, AdminError> {
+    let mut groups = broker.call(&GetAllGroups).await?;
+    groups.retain(|group, _| only.is_none_or(|names| names.contains(group)));
     let mut reads = Vec::new();
     for (group, settings) in &groups {
         let Some(name) = broker.admin.client.routes.namespace().strip(group) else { continue };

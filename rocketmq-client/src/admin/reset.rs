@@ -4,7 +4,7 @@
 mod check;
 mod evidence;
 mod report;
-mod request;
+pub(crate) mod request;
 mod watch;
 
 pub use self::{

@@ -61,20 +61,31 @@ impl BrokerCaller {
 
     /// The offset ranges of `topic`, for the queues that the broker lists and at least the first `queues`.
     /// Brokers before 5.3 only list write queues.
-    pub(crate) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
-        let listed = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
+    pub(super) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
+        Ok(self.ranges_and_times(topic, queues).await?.0)
+    }
+
+    /// Like [`queue_ranges`](Self::queue_ranges). Also returns, by queue id, the store time of the last message
+    /// in milliseconds, where the broker has listed one.
+    pub(super) async fn ranges_and_times(
+        &self,
+        topic: &str,
+        queues: u32,
+    ) -> Result<(Vec<QueueRange>, BTreeMap<u32, i64>), AdminError> {
+        let stats = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
         let listed: BTreeMap<i32, Range<i64>> =
-            listed.iter().map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset)).collect();
+            stats.iter().map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset)).collect();
+        let times =
+            stats.iter().map(|(queue, it)| (queue.queue_id.cast_unsigned(), it.last_update_timestamp));
+        let times = times.filter(|(_, stored_ms)| *stored_ms > 0).collect();
         let mut ids = Vec::from_iter((0..queues.cast_signed()).chain(listed.keys().copied()));
         ids.sort_unstable();
         ids.dedup();
         let ranges = self.listed_or_read(ids.clone(), &listed, |id| self.range(topic, id)).await?;
         let queue =
             |id: i32| MessageQueue::new(self.admin.strip(topic), Arc::clone(&self.name), id.cast_unsigned());
-        Ok(ids
-            .into_iter()
-            .zip(ranges)
-            .map(|(id, offsets)| QueueRange { queue: queue(id), offsets })
-            .collect())
+        let ranges =
+            ids.into_iter().zip(ranges).map(|(id, offsets)| QueueRange { queue: queue(id), offsets });
+        Ok((ranges.collect(), times))
     }
 }

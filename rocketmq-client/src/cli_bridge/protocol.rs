@@ -2,3 +2,4 @@
 
 pub(crate) mod delayed;
 pub(crate) mod producer_connections;
+pub(crate) mod topic_groups;

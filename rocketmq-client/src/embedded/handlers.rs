@@ -125,6 +125,7 @@ impl ServerHandler {
             // Members ask this to learn whether their group is set to POP, and warn if the request fails.
             code::QUERY_ASSIGNMENT => Ok(response::success((), r#"{"messageQueueAssignments":[]}"#)),
             code::GET_PRODUCER_CONNECTION_LIST => groups::producer_connections(broker, request),
+            code::QUERY_TOPIC_CONSUME_BY_WHO => groups::topic_groups(broker, request),
             code::GET_CONSUME_STATS => groups::consume_stats(broker, request),
             code::QUERY_CONSUME_TIME_SPAN => groups::time_spans(broker, request),
             code::GET_BROKER_RUNTIME_INFO => Ok(runtime_info()),

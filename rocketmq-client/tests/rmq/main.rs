@@ -19,6 +19,7 @@ mod fixtures;
 mod follow;
 mod group;
 mod group_lag;
+mod group_offsets;
 mod in_flight;
 #[cfg(target_os = "linux")]
 mod input_limits;

@@ -129,7 +129,14 @@ async fn the_offsets_of_many_queues_are_read_together() {
         let from = plan["queues"].as_array().unwrap().iter().map(|queue| queue["from"].to_string());
         assert!(from.eq(queues[..per_broker as usize].iter().map(json)));
         costs.run(&cluster, "group reset -g g -t t --to earliest --yes", 64).await;
-        costs.run(&cluster, "group reset -g g -t t --to 2020-01-01 --yes", searches + 64).await;
+        // Only a queue with a message from the time on is searched.
+        for (time, searches, filled_to) in [("2020-01-01", searches / 2, 0), ("2200-01-01", 0, 1)] {
+            let line = format!("group reset -g g -t t --to {time} --yes --output json");
+            let (out, _) = costs.run(&cluster, &line, searches + 44).await;
+            let plan: serde_json::Value = out.lines().next().unwrap().parse().unwrap();
+            let to = plan["queues"].as_array().unwrap().iter().map(|queue| queue["to"].as_i64().unwrap());
+            assert!(to.eq([filled_to, 0].repeat(per_broker as usize / 2)), "{time}");
+        }
         costs.run(&cluster, "group reset -g g -t t --broker broker-0 --queue 0 --offset 1 --yes", 64).await;
     }
     costs.finish();
@@ -261,6 +268,8 @@ async fn other_commands_take_few_round_trips_in_a_large_cluster() {
         costs.run(&cluster, "doctor -t t0", 32).await;
         // Brokers list the members of only one group in a response.
         costs.run(&cluster, "group list", size as usize / 8 + 8).await;
+        costs.run(&cluster, "group list --lag", size as usize / 8 + size as usize / 4 + 8).await;
+        costs.run(&cluster, "group list -t t0 --lag", 8).await;
     }
     costs.finish();
 }

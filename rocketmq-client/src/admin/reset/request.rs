@@ -100,8 +100,8 @@ impl Admin {
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.reset_targets(topic, to, brokers, deadline).await?;
         let plan = |broker: BrokerCaller| async move {
-            let mut queues = reset.plan(&broker).await?.queues;
-            reset.search(&broker, &mut queues).await?;
+            let Plan { mut queues, to_search, .. } = reset.plan(&broker).await?;
+            reset.search(&broker, &mut queues, &to_search).await?;
             Ok(queues)
         };
         Ok(self.fan_out(targets, deadline, plan).await)
@@ -175,7 +175,7 @@ impl Admin {
 }
 
 /// The arguments of a reset. The names include the namespace.
-pub(super) struct Reset {
+pub(crate) struct Reset {
     pub(super) group: String,
     pub(super) topic: String,
     pub(super) to: ResetPoint,
@@ -183,22 +183,24 @@ pub(super) struct Reset {
 
 /// What a reset will do at one broker.
 struct Plan {
-    /// For a reset by time, each target is the queue's first offset until [`Reset::search`] has run.
     queues: Vec<QueueReset>,
+    /// For a reset by time, the ids of the queues that may have a message from that time on. The target of
+    /// each is its first offset until [`Reset::search`] has run.
+    to_search: BTreeSet<u32>,
     /// The queues of a compacted topic whose new offset is before the start of the broker's main log. The
     /// broker refuses to reset them, but accepts a commit.
     before_log: BTreeSet<MessageQueue>,
 }
 
 impl Reset {
-    pub(super) fn new(admin: &Admin, group: &str, topic: &str, to: ResetPoint) -> Result<Self, AdminError> {
+    pub(crate) fn new(admin: &Admin, group: &str, topic: &str, to: ResetPoint) -> Result<Self, AdminError> {
         Ok(Self { group: admin.qualify_group(group)?, topic: admin.qualify(topic).into(), to })
     }
 
     pub(super) async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
         let group = &*self.group;
         let topic = &*self.topic;
-        let Plan { mut queues, before_log } = self.plan(broker).await?;
+        let Plan { mut queues, to_search, before_log } = self.plan(broker).await?;
         if !before_log.is_empty() {
             let (early, others): (Vec<_>, Vec<_>) =
                 queues.iter().cloned().partition(|it| before_log.contains(&it.queue));
@@ -214,7 +216,7 @@ impl Reset {
         // Such a broker normally responds with the results of its own search.
         let is_left_to_broker = version.stores_resets() && !version.may_search_wrongly();
         if !is_left_to_broker {
-            self.search(broker, &mut queues).await?;
+            self.search(broker, &mut queues, &to_search).await?;
         }
         if matches!(self.to, ResetPoint::Time(_)) && version.may_search_wrongly() {
             // The broker would apply the result of its own search, whereas the plan's offsets are corrected.
@@ -235,7 +237,7 @@ impl Reset {
         let request = RequestReset { group, topic, timestamp, only: None };
         let mut response = broker.call(&request).await?;
         if is_left_to_broker && !covers(&response, &queues) {
-            self.search(broker, &mut queues).await.map_err(after_a_change)?;
+            self.search(broker, &mut queues, &to_search).await.map_err(after_a_change)?;
         }
         if response == ResetResponse::NoOffset {
             self.commit(broker, &queues).await?;
@@ -341,8 +343,10 @@ impl Reset {
     }
 
     async fn plan(&self, broker: &BrokerCaller) -> Result<Plan, AdminError> {
-        let (groups, mut ranges) =
-            tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic, broker.queues))?;
+        let (groups, (mut ranges, last_times)) = tokio::try_join!(
+            broker.call(&GetAllGroups),
+            broker.ranges_and_times(&self.topic, broker.queues)
+        )?;
         if !groups.contains_key(&self.group) {
             let group = broker.admin.strip(&self.group);
             let broker = Excerpt::name(&broker.name);
@@ -360,9 +364,19 @@ impl Reset {
         self.require_physical(broker, &ranges).await?;
         self.require_one_listener(broker).await?;
         let before_log = self.include_compacted(broker, &mut ranges).await?;
+        let mut to_search = BTreeSet::new();
+        if matches!(self.to, ResetPoint::Time(_)) {
+            for QueueRange { queue, offsets } in &mut ranges {
+                if last_times.get(&queue.id()).is_some_and(|last| *last < self.timestamp()) {
+                    offsets.start = offsets.end;
+                } else if offsets.end > 0 {
+                    to_search.insert(queue.id());
+                }
+            }
+        }
         let committed = self.committed(broker, ranges.iter().map(|it| it.queue.id()).collect()).await?;
         let queues = ranges.into_iter().zip(committed).map(|(range, from)| self.plan_queue(range, from));
-        Ok(Plan { queues: queues.collect::<Result<_, _>>()?, before_log })
+        Ok(Plan { queues: queues.collect::<Result<_, _>>()?, to_search, before_log })
     }
 
     /// The committed offset of each of the queues with these `ids`.
@@ -372,15 +386,19 @@ impl Reset {
             .await
     }
 
-    /// For a reset by time, advances the target of each of `queues` to that time.
-    async fn search(&self, broker: &BrokerCaller, queues: &mut [QueueReset]) -> Result<(), AdminError> {
-        if !matches!(self.to, ResetPoint::Time(_)) {
-            return Ok(());
-        }
-        let search =
-            |it: &QueueReset| broker.first_from(&self.topic, it.queue.id().cast_signed(), self.timestamp());
+    /// Advances the targets of those `queues` whose ids are in `to_search` to the time of the reset.
+    async fn search(
+        &self,
+        broker: &BrokerCaller,
+        queues: &mut [QueueReset],
+        to_search: &BTreeSet<u32>,
+    ) -> Result<(), AdminError> {
+        let queues = Vec::from_iter(queues.iter_mut().filter(|it| to_search.contains(&it.queue.id())));
+        let search = |it: &&mut QueueReset| {
+            broker.first_from(&self.topic, it.queue.id().cast_signed(), self.timestamp())
+        };
         let found = broker.try_all(queues.iter().map(search).collect()).await?;
-        queues.iter_mut().zip(found).for_each(|(reset, found)| reset.to = reset.to.max(found));
+        queues.into_iter().zip(found).for_each(|(reset, found)| reset.to = reset.to.max(found));
         Ok(())
     }
 
@@ -499,26 +517,31 @@ impl Reset {
         }
     }
 
-    /// Commits the offsets of a stopped group, even if an earlier reset is still pending.
-    async fn overwrite(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
-        for reset in queues {
-            match self.commit_one(broker, reset).await {
-                Err(error) if error.has_status(Code::SUCCESS) => {
-                    // The broker ignores commits until a pull of the group has learned of that reset.
-                    let (group, topic) = ((&self.group).into(), (&self.topic).into());
-                    let queue_id = reset.queue.id().cast_signed();
-                    drop(
-                        broker
-                            .call(&PullRequest::new(group, topic, &broker.name, queue_id, reset.to))
-                            .await?,
-                    );
-                    self.commit_one(broker, reset).await?;
-                }
-                committed => committed?,
+    /// Commits the offsets of a stopped group, even if an earlier reset is still pending. The first commit goes
+    /// alone, as in [`commit`](Self::commit).
+    pub(crate) async fn overwrite(
+        &self,
+        broker: &BrokerCaller,
+        queues: &[QueueReset],
+    ) -> Result<(), AdminError> {
+        let Some((first, others)) = queues.split_first() else { return Ok(()) };
+        self.overwrite_one(broker, first).await?;
+        broker.renew();
+        let commits = others.iter().map(|reset| self.overwrite_one(broker, reset)).collect();
+        broker.try_all(commits).await.map(drop).map_err(after_a_change)
+    }
+
+    async fn overwrite_one(&self, broker: &BrokerCaller, reset: &QueueReset) -> Result<(), AdminError> {
+        match self.commit_one(broker, reset).await {
+            Err(error) if error.has_status(Code::SUCCESS) => {
+                // The broker ignores commits until a pull of the group has learned of that reset.
+                let (group, topic) = ((&self.group).into(), (&self.topic).into());
+                let queue_id = reset.queue.id().cast_signed();
+                drop(broker.call(&PullRequest::new(group, topic, &broker.name, queue_id, reset.to)).await?);
+                self.commit_one(broker, reset).await
             }
-            broker.renew();
+            committed => committed,
         }
-        Ok(())
     }
 
     async fn commit_one(
@@ -554,7 +577,7 @@ fn covers(response: &ResetResponse, queues: &[QueueReset]) -> bool {
 }
 
 /// Records that earlier requests may have reset some queues.
-fn after_a_change(mut error: AdminError) -> AdminError {
+pub(crate) fn after_a_change(mut error: AdminError) -> AdminError {
     if let AdminError::Broker(failure) = &mut error {
         failure.earlier = Certainty::Unknown;
     }

@@ -56,6 +56,20 @@ pub(super) fn all_groups(broker: BrokerContext<'_>) -> Response {
     success((), AllGroups { subscription_group_table: groups.into_iter().collect() }.to_json())
 }
 
+/// The groups that have offsets in a topic, or members that subscribe to it.
+pub(super) fn topic_groups(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
+    let topic: String = request.require("topic")?;
+    let subscribed = broker.state.clients.list(|at, _, _, groups| {
+        let readers = groups.consumers.iter().filter(|(_, info)| {
+            at == broker.index && info.subscriptions.iter().any(|data| data.topic == topic)
+        });
+        Vec::from_iter(readers.map(|(group, _)| group.clone()))
+    });
+    let committed = group_topics(broker).into_iter().filter(|(_, it)| *it == topic).map(|(group, _)| group);
+    let groups = BTreeSet::from_iter(subscribed.into_iter().flatten().chain(committed));
+    Ok(success((), serde_json::json!({ "groupList": groups }).to_string()))
+}
+
 /// The members of a group, with its model and subscriptions.
 pub(super) fn connections(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let group: String = request.require("consumerGroup")?;

@@ -2,27 +2,27 @@
 
 pub(super) mod args;
 mod describe;
+mod like;
+mod list;
 mod load;
 mod output;
 mod recover;
 mod reset;
 mod reset_plan;
+mod selection;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::ExitCode,
-};
+use std::{collections::BTreeSet, process::ExitCode};
 
 use rocketmq_client::{
     Admin, AdminError, BrokerSelection, GroupChange, GroupOptions, GroupQueue, cli_bridge::has_group,
 };
 use rocketmq_transport::Excerpt;
-use serde::Serialize;
 use serde_json::json;
 
 use self::{
-    args::{CreateGroupArgs, DeleteGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs},
+    args::{CreateGroupArgs, DeleteGroupArgs, GroupArgs, GroupCommand},
     output::{NO_MEMBERS, settings, unseen_members},
+    selection::retain_selected,
 };
 use crate::{
     connect::admin,
@@ -30,7 +30,6 @@ use crate::{
     output::{
         OutputFormat, json,
         outcomes::{print_changes, print_updates, require_all, require_plan, successes},
-        stdout,
         table::{cell, list_cell, table},
     },
 };
@@ -40,37 +39,11 @@ pub(crate) async fn run(command: GroupCommand) -> Result<ExitCode, CommandError>
         GroupCommand::Create(args) => create(args).await?,
         GroupCommand::Delete(args) => delete(args).await?,
         GroupCommand::Describe(args) => describe::run(args).await?,
-        GroupCommand::List(args) => list(args).await?,
+        GroupCommand::List(args) => list::run(args).await?,
         GroupCommand::Recover(args) => recover::run(args).await?,
         GroupCommand::Reset(args) => reset::run(args).await?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-#[derive(Default, Serialize)]
-struct ListedGroup<'a> {
-    group: &'a str,
-    members: BTreeSet<&'a String>,
-    brokers: Vec<&'a str>,
-}
-
-async fn list(args: ListGroupsArgs) -> Result<(), CommandError> {
-    let outcomes = admin(&args.admin.client)?.groups(&BrokerSelection::All).await?;
-    let mut groups = BTreeMap::new();
-    for (broker, listed) in successes(&outcomes) {
-        for group in listed.iter().filter(|group| args.all || !group.is_system()) {
-            let entry =
-                groups.entry(&group.name).or_insert(ListedGroup { group: &group.name, ..Default::default() });
-            entry.members.extend(&group.member_ids);
-            entry.brokers.push(broker);
-        }
-    }
-    let rows = groups.values().map(|it| vec![cell(it.group), cell(it.members.len()), list_cell(&it.brokers)]);
-    stdout::print(&match args.admin.output {
-        OutputFormat::Text => table(&["GROUP", "MEMBERS", "BROKERS"], rows).into_bytes(),
-        OutputFormat::Json => groups.values().flat_map(json::line).collect(),
-    })?;
-    require_all(&outcomes)
 }
 
 async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
@@ -133,12 +106,7 @@ async fn delete(DeleteGroupArgs { force, change: args }: DeleteGroupArgs) -> Res
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
     let mut found = admin.describe_group(name).await?.brokers;
-    if let Some(names) = names_of(&admin, args.brokers.selection()).await? {
-        if let Some(unknown) = names.iter().find(|name| found.iter().all(|it| &*it.broker != name.as_str())) {
-            return Err(AdminError::NoMaster(format!("broker {unknown}")).into());
-        }
-        found.retain(|it| names.iter().any(|name| name.as_str() == &*it.broker));
-    }
+    retain_selected(&admin, &mut found, args.brokers.selection()).await?;
     require_plan(&found)?;
     let members: BTreeSet<_> = successes(&found).flat_map(|(_, group)| &group.member_ids).collect();
     if !members.is_empty() {
@@ -178,21 +146,4 @@ async fn delete(DeleteGroupArgs { force, change: args }: DeleteGroupArgs) -> Res
     let outcomes = admin.delete_group(name, &BrokerSelection::Named(brokers)).await?;
     print_changes(&outcomes, &format!("{name} deleted"), common.output)?;
     require_all(&outcomes)
-}
-
-/// The names of the selected brokers. `None` for all.
-async fn names_of(admin: &Admin, brokers: BrokerSelection) -> Result<Option<Vec<String>>, CommandError> {
-    let cluster = match brokers {
-        BrokerSelection::Cluster(cluster) => cluster,
-        BrokerSelection::Named(names) => return Ok(Some(names)),
-        _ => return Ok(None),
-    };
-    let all = admin.describe_cluster().await?.entries;
-    let names =
-        Vec::from_iter(all.into_iter().filter(|broker| broker.cluster == cluster).map(|broker| broker.name));
-    if names.is_empty() {
-        Err(AdminError::NoMaster(format!("cluster {cluster}")).into())
-    } else {
-        Ok(Some(names))
-    }
 }

@@ -41,7 +41,9 @@ pub(crate) enum GroupCommand {
     Describe(DescribeGroupArgs),
     /// Lists the consumer groups, with their brokers and member counts
     ///
-    /// Members behind a proxy are invisible.
+    /// Members behind a proxy are invisible. --lag takes one more request for each group and broker, four at a
+    /// time. As in mqadmin, it counts from offset 0 in a queue without a committed offset, and can be wrong in
+    /// a static topic; `rmq group describe` is exact.
     ///
     /// Exit code: 0 printed; 1 a broker failed; 2 invalid arguments.
     List(ListGroupsArgs),
@@ -110,6 +112,15 @@ pub(crate) struct ListGroupsArgs {
     /// Includes the brokers' own system groups
     #[arg(long)]
     pub(crate) all: bool,
+
+    /// Lists only the groups that have offsets in this topic, or members that subscribe to it
+    #[arg(long, short = 't', value_name = "NAME")]
+    pub(crate) topic: Option<String>,
+
+    /// Shows each group's lag: in --topic, or else in all its topics and retry topics. A group without offsets
+    /// has none, and no group has one if a broker fails
+    #[arg(long)]
+    pub(crate) lag: bool,
 
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
@@ -190,12 +201,17 @@ pub(crate) struct DeleteGroupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ResetGroupArgs {
-    /// The topic
-    #[arg(long, short = 't', value_name = "NAME")]
-    pub(crate) topic: String,
+    /// The topic. With --like, the default is all topics in which that group has offsets
+    #[arg(long, short = 't', value_name = "NAME", required_unless_present = "like")]
+    pub(crate) topic: Option<String>,
+
+    /// Gives the group the committed offsets of this other group, which may be running. The group itself must
+    /// exist and be stopped, even behind a proxy, where its members are invisible. It does not get the other group's pending retries
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["to", "queue", "offset", "wait"])]
+    pub(crate) like: Option<String>,
 
     /// The new position: `earliest`, `latest`, or a time as for `rmq offsets --at`
-    #[arg(long, value_name = "TIME", required_unless_present = "offset", conflicts_with_all = ["queue", "offset"])]
+    #[arg(long, value_name = "TIME", required_unless_present_any = ["offset", "like"], conflicts_with_all = ["queue", "offset"])]
     pub(crate) to: Option<OffsetPoint>,
 
     /// Resets only this queue, to --offset. If the topic spans several brokers, select one with --brokers

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::{
     args::{ChangeGroupArgs, ResetGroupArgs},
+    like,
     output::NO_MEMBERS,
     reset_plan::{REPEATS, objects, text},
 };
@@ -28,14 +29,12 @@ use crate::{
 };
 
 pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
-    let ResetGroupArgs {
-        topic,
-        to,
-        queue,
-        offset,
-        wait,
-        change: ChangeGroupArgs { brokers, confirm, group },
-    } = args;
+    let ResetGroupArgs { topic, like, to, queue, offset, wait, change } = args;
+    if let Some(model) = like {
+        return like::run(&model, topic.as_deref(), change).await;
+    }
+    let topic = topic.expect("clap requires --topic or --like");
+    let ChangeGroupArgs { brokers, confirm, group } = change;
     let admin = admin(&group.admin.client)?;
     let output = group.admin.output;
     let group = group.name;

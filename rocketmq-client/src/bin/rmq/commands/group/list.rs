@@ -1,0 +1,58 @@
+//! `rmq group list`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rocketmq_client::cli_bridge::list_groups;
+use serde::Serialize;
+
+use super::args::ListGroupsArgs;
+use crate::{
+    connect::admin,
+    error::CommandError,
+    output::{
+        OutputFormat, json,
+        outcomes::{require_all, successes},
+        stdout,
+        table::{cell, list_cell, optional_cell, table},
+    },
+};
+
+#[derive(Default, Serialize)]
+struct ListedGroup<'a> {
+    group: &'a str,
+    members: BTreeSet<&'a String>,
+    brokers: Vec<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag: Option<i64>,
+}
+
+pub(super) async fn run(args: ListGroupsArgs) -> Result<(), CommandError> {
+    let outcomes = list_groups(&admin(&args.admin.client)?, args.topic.as_deref(), args.lag).await?;
+    // Without a broker's share, a lag would look smaller than it is.
+    let is_complete = outcomes.iter().all(|outcome| outcome.result.is_ok());
+    let mut groups = BTreeMap::new();
+    for (broker, listed) in successes(&outcomes) {
+        for (group, lag) in listed.iter().filter(|(group, _)| args.all || !group.is_system()) {
+            let entry =
+                groups.entry(&group.name).or_insert(ListedGroup { group: &group.name, ..Default::default() });
+            entry.members.extend(&group.member_ids);
+            entry.brokers.push(broker);
+            entry.lag = entry.lag.into_iter().chain(*lag).reduce(i64::saturating_add).filter(|_| is_complete);
+        }
+    }
+    let row = |it: &ListedGroup<'_>| {
+        let lag = args.lag.then(|| optional_cell(it.lag));
+        [cell(it.group), cell(it.members.len())]
+            .into_iter()
+            .chain(lag)
+            .chain([list_cell(&it.brokers)])
+            .collect()
+    };
+    let head: &[_] =
+        if args.lag { &["GROUP", "MEMBERS", "LAG", "BROKERS"] } else { &["GROUP", "MEMBERS", "BROKERS"] };
+    stdout::print(&match args.admin.output {
+        OutputFormat::Text => table(head, groups.values().map(row)).into_bytes(),
+        OutputFormat::Json => groups.values().flat_map(json::line).collect(),
+    })?;
+    require_all(&outcomes)
+}
