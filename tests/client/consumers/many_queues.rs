@@ -1,16 +1,18 @@
 //! Consumers of many queues: their idle long polls, and their commits.
 
+use bytes::Bytes;
 use rocketmq_client::{MessageDelivery as _, PullConsumer};
 use rocketmq_transport::{TransportConfig, test_support::LogSink};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::vocabulary::{Kind, Settings, test_for};
+use super::vocabulary::{Kind, Settings, count, test_for};
 use crate::support::{
-    group_brokers::Capacity,
+    group_brokers::{Capacity, PullResponses},
     group_network::{Cluster, logged},
     network::{MS, PULL},
     sweep,
     values::{MINUTE, SECOND, queue},
+    wall_clock::PausedWallClock,
 };
 
 #[tokio::test(start_paused = true)]
@@ -26,6 +28,39 @@ async fn thousands_of_idle_queues_do_not_delay_a_busy_one() {
         cluster.fill(&queue(0), 1);
         timeout(SECOND, consumer.receive()).await.expect("a prompt delivery").unwrap().ack();
     }
+}
+
+/// A queue is pulled once its start offset has been read, so `max_reads_per_broker` queues join in each round
+/// trip. 16 reads stand for two brokers with the default. One full response for each queue in each round trip
+/// would take 32 round trips.
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
+async fn the_offset_reads_at_the_start_limit_a_short_backlog_in_many_distant_queues() {
+    let _clock = PausedWallClock::enter();
+    let mut round_trips = Vec::new();
+    for max_reads in [16, 256] {
+        let cluster = Cluster::with(256, 1_000);
+        cluster.brokers().responses = PullResponses::Limited(32);
+        cluster.brokers().allows_skips = true;
+        cluster.brokers().log.iter_mut().for_each(|record| record.body = Bytes::from_static(&[0; 1_024]));
+        // With a capacity, the model's servers keep reading however many requests they hold.
+        cluster.brokers().backlogs.set_capacity("b", PULL, Capacity { per_second: 1, max_wait: None });
+        let host = cluster.host();
+        host.path().latency = 25 * MS;
+        let client = host.client().max_reads_per_broker(count(max_reads)).build().unwrap();
+        let consumer = PullConsumer::of(&client, Settings::default());
+        let mut counts = Vec::new();
+        let mut first = None;
+        for _ in 0..256_000 {
+            consumer.receive().await.unwrap().ack();
+            let round_trip = first.get_or_insert_with(Instant::now).elapsed().as_millis() as usize / 50;
+            counts.resize(round_trip + 1, 0);
+            counts[round_trip] += 1;
+        }
+        println!("{max_reads} reads, messages in each round trip: {counts:?}");
+        round_trips.push(counts.len());
+    }
+    assert!(round_trips[0] <= 44 && round_trips[1] <= 36, "{round_trips:?}");
 }
 
 test_for!([group, pull, pop]: a_long_poll_that_waits_for_admission_gets_a_warning);
