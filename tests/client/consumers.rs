@@ -28,6 +28,7 @@ mod resets;
 mod reused_addresses;
 mod runtimes;
 mod slow_cluster;
+mod start_log;
 mod starts;
 mod status;
 mod stranded_retries;

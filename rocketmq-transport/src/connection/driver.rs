@@ -19,7 +19,10 @@ use super::{
     writer::{WriteEnd, Writer},
 };
 use crate::{
-    core::{budget::Class, failure::CloseCause},
+    core::{
+        budget::Class,
+        failure::{CloseCause, RetireReason},
+    },
     io::stream::WriteHalf,
 };
 
@@ -68,7 +71,12 @@ async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     }
     let stop = connection.stop_requested();
     guard.cause = connection.explain(cause_of(stop, read_end.as_ref(), write_end.as_ref()));
-    tracing::info!(peer = %connection.shared.keeper.peer, cause = %guard.cause, "connection closing");
+    let (peer, cause) = (&connection.shared.keeper.peer, &guard.cause);
+    if matches!(cause, CloseCause::Closed | CloseCause::Retired(RetireReason::Closed)) {
+        tracing::debug!(%peer, %cause, "connection closing");
+    } else {
+        tracing::info!(%peer, %cause, "connection closing");
+    }
     // Record the cause before refusing requests, so that a request looking for another connection can see why
     // this one failed.
     connection.set_closing(guard.cause.clone(), Instant::now());

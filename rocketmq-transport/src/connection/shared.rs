@@ -128,7 +128,12 @@ impl ConnectionShared {
         if !(by_evidence && self.keeper.is_crowded()) && self.table.retire(reason, now) {
             self.partial_frames.release();
             self.keeper.metrics.retired(reason);
-            tracing::info!(peer = %self.keeper.peer, generation = self.owner().get(), %reason, "connection retired");
+            let (peer, generation) = (&self.keeper.peer, self.owner().get());
+            if reason == RetireReason::Closed {
+                tracing::debug!(%peer, generation, %reason, "connection retired");
+            } else {
+                tracing::info!(%peer, generation, %reason, "connection retired");
+            }
             self.keeper.notify();
         }
     }

@@ -12,7 +12,7 @@
 use std::{
     collections::BTreeMap,
     future::ready,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Once, OnceLock},
     time::Duration,
 };
 
@@ -55,6 +55,8 @@ pub(crate) struct GroupStart {
     second_look: OnceCell<()>,
     /// A new group's start offsets that are not stored yet. `None` for a queue whose end could not be read.
     unstored: Mutex<BTreeMap<MessageQueue, Option<i64>>>,
+    /// Logs one line for all queues of the topic.
+    first_start: Once,
 }
 
 /// The settings that determine where queues start.
@@ -124,7 +126,16 @@ impl GroupStart {
         let began = OnceLock::new();
         let decision = OnceCell::new();
         let second_look = OnceCell::new();
-        Self { store, monitor, rule, began, decision, second_look, unstored: Mutex::default() }
+        Self {
+            store,
+            monitor,
+            rule,
+            began,
+            decision,
+            second_look,
+            unstored: Mutex::default(),
+            first_start: Once::new(),
+        }
     }
 
     /// Records that the consumer has been started. Only the first call counts.
@@ -272,7 +283,16 @@ impl GroupStart {
             }
             found => self.or_young(queue, found).await?,
         };
-        tracing::info!(%queue, group = &*self.store.group, ?position, offset, "a queue without a committed offset begins");
+        let group = &*self.store.group;
+        self.first_start.call_once(|| {
+            tracing::info!(
+                group,
+                topic = queue.topic(),
+                ?position,
+                "queues without a committed offset begin"
+            );
+        });
+        tracing::debug!(%queue, group, ?position, offset, "a queue without a committed offset begins");
         let is_logged = matches!(self.unstored.lock().get(queue), Some(Some(_)));
         if position != QueuePosition::Earliest && !is_logged {
             self.log_passed(&[(queue.clone(), offset)], position).await;
