@@ -133,7 +133,7 @@ async fn the_offsets_of_many_queues_are_read_together() {
         for (time, searches, filled_to) in [("2020-01-01", searches / 2, 0), ("2200-01-01", 0, 1)] {
             let line = format!("group reset -g g -t t --to {time} --yes --output json");
             let (out, _) = costs.run(&cluster, &line, searches + 44).await;
-            let plan: serde_json::Value = out.lines().next().unwrap().parse().unwrap();
+            let plan: Value = out.lines().next().unwrap().parse().unwrap();
             let to = plan["queues"].as_array().unwrap().iter().map(|queue| queue["to"].as_i64().unwrap());
             assert!(to.eq([filled_to, 0].repeat(per_broker as usize / 2)), "{time}");
         }
