@@ -8,12 +8,16 @@
 //! | pulls, and filters by tags | The gate stays open. A queue stops only at a [`DisputedMessage`]. |
 //! | uses POP, or filters by SQL | The gate is closed, because the consumer cannot see what it would skip. |
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{
+    mem,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use rocketmq_transport::Excerpt;
 use tokio::{
     sync::{Notify, watch},
-    time::timeout,
+    time::{Instant, timeout_at},
 };
 
 use super::{
@@ -40,6 +44,8 @@ pub(crate) struct Gate {
     pub(super) monitor: TopicMonitor,
     /// Notified when a task begins to wait.
     pub(super) awaited: Notify,
+    /// When a task first waited for the decision.
+    began: OnceLock<Instant>,
     state: watch::Sender<GateState>,
 }
 
@@ -75,7 +81,7 @@ impl Gate {
         let may_wait = reading.may_wait();
         let closes = !matches!(reading.method, ReadMethod::Pull(_)) || reading.tags().is_none();
         let state = watch::Sender::new(GateState { is_decided: !may_wait, ..GateState::default() });
-        Self { reading, may_wait, closes, monitor, awaited: Notify::new(), state }
+        Self { reading, may_wait, closes, monitor, awaited: Notify::new(), began: OnceLock::new(), state }
     }
 
     #[inline]
@@ -101,16 +107,18 @@ impl Gate {
 
     /// Waits until the consumer has looked at the other members. It has no time limit. Cancel safe.
     pub(crate) async fn decided(&self) {
+        self.began.get_or_init(Instant::now);
         self.awaited.notify_one();
         self.until(|state| state.is_decided).await;
     }
 
     /// Waits until the gate is open. While it is closed, `source` counts as idle. Cancel safe.
     pub(crate) async fn pass(&self, source: &SourceMonitor) {
-        if timeout(MAX_UNDECIDED, self.decided()).await.is_err() {
+        let deadline = *self.began.get_or_init(Instant::now) + MAX_UNDECIDED;
+        if timeout_at(deadline, self.decided()).await.is_err() {
             if self.state.borrow().has_frozen_member {
                 // The broker does forward questions, so allow for a second frozen member.
-                _ = timeout(FORWARD_TIME, self.decided()).await;
+                _ = timeout_at(deadline + FORWARD_TIME, self.decided()).await;
             }
             // The questions go on, and may still find a claim.
             self.set_decided();

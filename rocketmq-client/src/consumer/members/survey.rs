@@ -10,7 +10,7 @@
 //! | Known digests | A group member does not ask one whose id has its own digest, or one of the [`KnownFilters`]. |
 //! | First questions | Any other member is asked as soon as it is listed. |
 //! | Repeated questions | They share one backoff, so their rate does not depend on the size of the group. They go first to the members whose answer is *in doubt*: it is missing, it conflicts, or it does not show yet whether the member pulls. |
-//! | After a silence | That member is left alone for a minute. A consumer without a filter asks nobody for that minute. One with a filter goes on, or it would skip a live member's tags. |
+//! | After a silence | No question is repeated for a minute. A consumer without a filter asks nobody for that minute. One with a filter still asks new members, or it would skip a live member's tags. |
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -61,6 +61,7 @@ pub(crate) async fn of_member(
         repeats: 0,
         asked: Instant::now(),
         quiet_until: Instant::now(),
+        no_repeat_until: Instant::now(),
     };
     boxed(watch.run()).await;
 }
@@ -114,6 +115,8 @@ struct MemberWatch<'a> {
     asked: Instant,
     /// No question begins before this time.
     quiet_until: Instant,
+    /// No question is repeated before this time, so that a new member seldom waits behind a frozen one.
+    no_repeat_until: Instant,
 }
 
 struct OtherMember {
@@ -211,8 +214,10 @@ impl<'a> MemberWatch<'a> {
     }
 
     fn next_question_at(&self) -> Instant {
-        let pause = if self.newcomer().is_some() { Duration::ZERO } else { self.pause() };
-        self.quiet_until.max(self.asked + pause)
+        match self.newcomer() {
+            Some(_) => self.quiet_until,
+            None => self.no_repeat_until.max(self.asked + self.pause()),
+        }
     }
 
     /// The time between two repeated questions.
@@ -265,6 +270,7 @@ impl<'a> MemberWatch<'a> {
         self.asked = Instant::now();
         let is_silent = matches!(answer, Err(NoAnswer::Frozen | NoAnswer::Ignored));
         let due = if is_silent { self.asked + SILENCE_PAUSE } else { self.asked };
+        self.no_repeat_until = self.no_repeat_until.max(due);
         if self.gates().all(|gate| gate.reading.takes_all()) {
             self.quiet_until = due;
         }
