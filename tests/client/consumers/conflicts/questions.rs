@@ -62,6 +62,26 @@ async fn a_consumer_with_a_filter_asks_each_member_and_holds_one_thread_of_the_b
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_start_of_pop_counts_towards_its_wait_for_frozen_members() {
+    let cluster = cluster();
+    freeze(&cluster, 3);
+    let began = Instant::now();
+    let consumer = consumer(&cluster.host().client().build().unwrap(), Kind::Pop, "A");
+    consumer.start().await.unwrap();
+    assert!(reads_within(&cluster, &run(consumer), 23 * SECOND - began.elapsed()).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_is_not_asked_behind_repeated_questions_to_frozen_ones() {
+    let cluster = cluster();
+    freeze(&cluster, 8);
+    let (host, _consumer) = running(&cluster, Kind::Pop, "A");
+    // The first questions take 80 s, and the first frozen member would then be due again.
+    sleep(130 * SECOND).await;
+    assert_eq!(host.seen(RUNNING_INFO).len(), 8);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_start_beside_two_frozen_members_skips_nothing_of_a_live_one() {
     for kind in KINDS {
         let cluster = cluster();
