@@ -4,7 +4,7 @@ use crate::{
     client::Client,
     message::{
         Message,
-        properties::{ORIGIN_MESSAGE_ID, RETRY_TOPIC},
+        properties::{ORIGIN_MESSAGE_ID, RETRY_TOPIC, TRANSFER_FLAG},
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         validate,
     },
@@ -29,6 +29,7 @@ pub fn complete<'p>(copy: &mut Message, id: &str, stored: impl IntoIterator<Item
         // An id that brokers cannot store is no reason to lose the message.
         drop(copy.set_property(ORIGINAL_ID, id));
     }
+    // A copy has neither the delay nor the transaction that the type of its topic may ask for.
     if copy.properties_bound() <= MAX_WITH_ID {
         copy.put_property(TRANSFER_FLAG.into(), "true".into());
     }
@@ -68,8 +69,5 @@ const OF_THE_SENDER: [&str; 2] = ["BUYER_ID", "TRACE_CONTEXT"];
 /// Reserved properties that say where a retry or a dead letter is from. In an ordinary topic they would
 /// misdirect the copy's own retries, since brokers do not replace them.
 const OF_A_FAILURE: [&str; 4] = [RETRY_TOPIC, ORIGIN_MESSAGE_ID, "DLQ_ORIGIN_MESSAGE_ID", "DLQ_ORIGIN_TOPIC"];
-/// Exempts a message from the proxy's check of the topic's type, since 5.3.2. A copy has neither the delay nor
-/// the transaction of its original.
-const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
 /// With longer properties, an addition could take a copy beyond the 32 KiB that brokers allow.
 const MAX_WITH_ID: usize = 32_200;

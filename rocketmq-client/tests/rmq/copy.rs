@@ -431,20 +431,12 @@ async fn a_run_waits_until_the_brokers_have_dropped_an_earlier_copy() {
 }
 
 #[tokio::test]
-async fn a_confirmed_commit_that_the_broker_does_not_have_is_repeated() {
-    let (source, target) = (one_queue().await, one_queue().await);
-    orders::store(&source, 0..1).await;
-    set_fault(&source, "code=15,times=2,answer=0:overwritten");
-    let ended = timeout(PATIENCE, rmq(&copy_line(&source, &target))).await.expect("the copy ends");
-    assert_eq!((ended.code, target.stored_count("t")), (Some(0), ORDERS), "{ended:?}");
-}
-
-#[tokio::test]
 #[ignore = "long: tests/run has it"]
 async fn the_wait_for_an_end_that_never_comes_is_bounded() {
     let (source, target) = (one_queue().await, one_queue().await);
     orders::store(&source, 0..1).await;
-    set_fault(&source, "code=15,answer=0:overwritten");
+    // The broker confirms each commit, and stores none.
+    set_fault(&source, "code=15,answer=0:");
     let line = format!("{} --max-outage 1ms --timeout 5s", copy_line(&source, &target));
     let ended = timeout(PATIENCE, rmq(&line)).await.expect("the copy ends");
     assert!(ended.code == Some(1) && ended.err.contains("longer than --max-outage"), "{ended:?}");

@@ -47,8 +47,6 @@ struct Remainder {
     end: i64,
     /// The highest offset that the broker has reported for the group.
     committed: i64,
-    /// Whether a batch has had the last message before `end`.
-    is_read: bool,
 }
 
 impl<'a> Source<'a> {
@@ -75,7 +73,7 @@ impl<'a> Source<'a> {
             .build()
             .map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
         consumer.start().await.map_err(|error| cluster.failed(error))?;
-        let remainder = |(queue, end)| (queue, Remainder { end, committed: 0, is_read: false });
+        let remainder = |(queue, end)| (queue, Remainder { end, committed: 0 });
         Ok(Self {
             args,
             topic,
@@ -144,7 +142,6 @@ impl<'a> Source<'a> {
         let (offsets, group) = (&self.topic.cluster.offsets, &self.args.group);
         let commits = self.consumer.commit().await.into_iter().filter_map(|(_, result)| result.err());
         let mut errors = Vec::from_iter(commits);
-        let mut overwritten = Vec::new();
         for (queue, offset) in offsets.committed(group, Vec::from_iter(remaining.keys().cloned())).await {
             let Some(left) = remaining.get_mut(&queue) else { continue };
             let offset = match offset {
@@ -160,15 +157,7 @@ impl<'a> Source<'a> {
             if offset >= left.end {
                 remaining.remove(&queue);
                 self.consumer.pause([queue]);
-            } else if left.is_read {
-                overwritten.push((queue, left.end));
             }
-        }
-        // A broker that thaws can apply an old commit after a newer one. The consumer has a confirmation of
-        // the newer one, and would never repeat it.
-        if !overwritten.is_empty() {
-            errors
-                .extend(offsets.commit(group, overwritten).await.into_iter().filter_map(|(_, it)| it.err()));
         }
         errors
     }
@@ -187,20 +176,14 @@ impl<'a> Source<'a> {
         if let Some(error) = self.unreadable.get() {
             batch.retain(|message| !may_follow(message, error));
         }
-        if let Some(remaining) = &mut self.remaining {
+        if let Some(remaining) = &self.remaining {
             let is_static = self.topic.is_static();
             batch.retain(|message| {
-                let (queue, next) = (message.queue(), message.queue_offset() + 1);
-                let left = if is_static {
-                    remaining.iter_mut().find(|(it, _)| it.id() == queue.id()).map(|(_, left)| left)
-                } else {
-                    remaining.get_mut(queue)
-                };
-                self.is_check_due |= left.as_ref().is_none_or(|left| next >= left.end);
-                left.is_some_and(|left| {
-                    left.is_read |= next == left.end;
-                    next <= left.end
-                })
+                let queue = message.queue();
+                let moved = || remaining.iter().find(|(it, _)| is_static && it.id() == queue.id());
+                let end = remaining.get_key_value(queue).or_else(moved).map_or(0, |(_, left)| left.end);
+                self.is_check_due |= message.queue_offset() + 1 >= end;
+                message.queue_offset() < end
             });
         }
         if !batch.is_empty() {
@@ -258,7 +241,7 @@ fn may_follow(message: &PulledMessage, unreadable: &CorruptMessage) -> bool {
 /// Enough to give each of many target queues a large request.
 const MAX_BATCH: usize = 8_192;
 const MAX_BATCH_BYTES: usize = 16 << 20;
-/// Several topics divide the limits of a batch, but into no more shares than this, so that requests stay large.
+/// Several topics divide the limits of a batch, into at most this many shares so that requests stay large.
 const MAX_SHARES: usize = 4;
 /// How long a batch waits for more messages.
 const LINGER: Duration = Duration::from_millis(500);

@@ -5,7 +5,8 @@ use std::cell::Cell;
 use futures_util::FutureExt as _;
 use proptest::{collection::vec, option, prelude::*, sample::Index};
 
-use super::{super::origin::OffsetSyncs, *};
+use super::*;
+use crate::commands::copy::origin::OffsetSyncs;
 
 /// What happens to the target queue.
 #[derive(Clone, Debug)]
