@@ -1,6 +1,7 @@
 //! Proxies, replicas, static topics, and servers that fail or move.
 
 mod absent;
+mod copies;
 mod failing;
 #[cfg(feature = "slow")]
 pub(crate) mod failover;
