@@ -10,7 +10,7 @@
 //! | Known digests | A group member does not ask one whose id has its own digest, or one of the [`KnownFilters`]. |
 //! | First questions | Any other member is asked as soon as it is listed. |
 //! | Repeated questions | They share one backoff, so their rate does not depend on the size of the group. They go first to the members whose answer is *in doubt*: it is missing, it conflicts, or it does not show yet whether the member pulls. |
-//! | After a silence | No question is repeated for a minute. A consumer without a filter asks nobody for that minute. One with a filter still asks new members, or it would skip a live member's tags. |
+//! | After a silence | All silent members are left alone for a minute, so that a new one seldom waits behind them. A consumer without a filter asks nobody for that minute. One with a filter goes on, or it would skip a live member's tags. |
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -61,7 +61,6 @@ pub(crate) async fn of_member(
         repeats: 0,
         asked: Instant::now(),
         quiet_until: Instant::now(),
-        no_repeat_until: Instant::now(),
     };
     boxed(watch.run()).await;
 }
@@ -115,8 +114,6 @@ struct MemberWatch<'a> {
     asked: Instant,
     /// No question begins before this time.
     quiet_until: Instant,
-    /// No question is repeated before this time, so that a new member seldom waits behind a frozen one.
-    no_repeat_until: Instant,
 }
 
 struct OtherMember {
@@ -126,7 +123,9 @@ struct OtherMember {
     /// Its last answer. A failed question does not erase it.
     readings: Option<Vec<Reading>>,
     questions: u32,
-    /// When the last question ended, or [`SILENCE_PAUSE`] later if it got no response.
+    /// Whether its last question got no response.
+    is_silent: bool,
+    /// When the last question ended. If the member is silent, [`SILENCE_PAUSE`] after any member's silence.
     due: Instant,
 }
 
@@ -177,6 +176,7 @@ impl<'a> MemberWatch<'a> {
                 first_listed: now,
                 readings: None,
                 questions: 0,
+                is_silent: false,
                 due: now,
             };
             self.members.entry(id).or_insert(new).server = server;
@@ -214,10 +214,8 @@ impl<'a> MemberWatch<'a> {
     }
 
     fn next_question_at(&self) -> Instant {
-        match self.newcomer() {
-            Some(_) => self.quiet_until,
-            None => self.no_repeat_until.max(self.asked + self.pause()),
-        }
+        let pause = if self.newcomer().is_some() { Duration::ZERO } else { self.pause() };
+        self.quiet_until.max(self.asked + pause)
     }
 
     /// The time between two repeated questions.
@@ -270,7 +268,9 @@ impl<'a> MemberWatch<'a> {
         self.asked = Instant::now();
         let is_silent = matches!(answer, Err(NoAnswer::Frozen | NoAnswer::Ignored));
         let due = if is_silent { self.asked + SILENCE_PAUSE } else { self.asked };
-        self.no_repeat_until = self.no_repeat_until.max(due);
+        for member in self.members.values_mut().filter(|it| is_silent && it.is_silent) {
+            member.due = due;
+        }
         if self.gates().all(|gate| gate.reading.takes_all()) {
             self.quiet_until = due;
         }
@@ -288,6 +288,7 @@ impl<'a> MemberWatch<'a> {
         // The member may have left meanwhile.
         let Some(member) = self.members.get_mut(id) else { return };
         member.questions = member.questions.saturating_add(1);
+        member.is_silent = is_silent;
         member.due = due;
         if let Ok(readings) = answer {
             self.topics.iter().for_each(|(gate, _)| warn_of_incomparable(gate, id, member, &readings));

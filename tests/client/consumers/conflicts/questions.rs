@@ -82,6 +82,17 @@ async fn a_new_member_is_not_asked_behind_repeated_questions_to_frozen_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_frozen_member_does_not_postpone_another_question_to_a_live_one() {
+    let cluster = cluster();
+    freeze(&cluster, 1);
+    join(&cluster, "go", String::new());
+    let (_, consumer) = running(&cluster, Kind::Pop, "A");
+    sleep(5 * SECOND).await;
+    join(&cluster, "go", popping("A||B"));
+    assert!(within(15 * SECOND, || waits(&consumer)).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_start_beside_two_frozen_members_skips_nothing_of_a_live_one() {
     for kind in KINDS {
         let cluster = cluster();
