@@ -20,7 +20,12 @@ use super::{
     outcome::{attempts::Attempts, error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
     policy::options::SendOptions,
     send::{
-        history::History, observed::ObservedSend, payload, route_outage::on_outage, routing, spec::SendSpec,
+        history::History,
+        observed::ObservedSend,
+        payload,
+        route_outage::{OnOutage, on_outage},
+        routing,
+        spec::SendSpec,
     },
     state::{
         ProducerState,
@@ -110,7 +115,8 @@ impl Producer {
     ///
     /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
     /// producer was shut down. It also fails at once if the broker of its key has been
-    /// [absent](SendErrorKind::BrokerAbsent) for longer than `timeout`.
+    /// [absent](SendErrorKind::BrokerAbsent) or has [lacked durability](SendErrorKind::AwaitingDurability)
+    /// for longer than `timeout`. About once a second, one message is still accepted to probe the durability.
     ///
     /// The message is then not submitted, and **its key is not paused**. To keep the order, submit no later
     /// message of that key before this one. [`SendError::message`] returns the message, as it does when the
@@ -230,8 +236,8 @@ enum Wait {
 }
 
 /// What becomes of a message, by the state of its key's broker.
-enum Admission {
-    Accept,
+enum Acceptance {
+    Normal,
     /// It is accepted, but may not use the capacity of healthy brokers.
     Stalled,
     AfterLookup,
@@ -354,11 +360,12 @@ impl<'p> Submission<'p> {
                 return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
             }
         };
-        let is_stalled = match queue.as_ref().map_or(Admission::Accept, |it| self.admission(route, it, now)) {
-            Admission::Accept => false,
-            Admission::Stalled => true,
-            Admission::AfterLookup => return Err(Box::new((message, Wait::Lookup))),
-            Admission::Refuse(kind) => return Ok(Err(self.refuse(message, Stage::Route, kind))),
+        let is_stalled = match queue.as_ref().map_or(Acceptance::Normal, |it| self.acceptance(route, it, now))
+        {
+            Acceptance::Normal => false,
+            Acceptance::Stalled => true,
+            Acceptance::AfterLookup => return Err(Box::new((message, Wait::Lookup))),
+            Acceptance::Refuse(kind) => return Ok(Err(self.refuse(message, Stage::Route, kind))),
         };
         let mut entry =
             BatchEntry::new(message, now, RequestDeadline::from(now, producer.settings.timeout), in_progress);
@@ -401,23 +408,49 @@ impl<'p> Submission<'p> {
     }
 
     #[inline]
-    fn admission(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> Admission {
+    fn acceptance(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> Acceptance {
         let ProducerState { settings, client, .. } = &**self.producer;
         if !client.brokers.is_stalled(route, queue, now) {
-            return Admission::Accept;
+            return Acceptance::Normal;
         }
-        let patience = on_outage(settings.when_unreachable, settings.attempts).patience(settings.timeout);
+        let on_outage = on_outage(settings.when_unreachable, settings.attempts);
         if !route.is_held(queue) {
-            return Admission::Stalled;
+            return self
+                .durability_refusal(route, queue, on_outage, now)
+                .map_or(Acceptance::Stalled, Acceptance::Refuse);
         }
-        match client.routes.held_broker(queue, patience, now) {
-            HeldBroker::Running(earlier) => self.admission(&earlier, queue, now),
-            HeldBroker::Awaited(_) => Admission::Stalled,
-            HeldBroker::Doubtful => Admission::AfterLookup,
+        match client.routes.held_broker(queue, on_outage.patience(settings.timeout), now) {
+            HeldBroker::Running(earlier) => self.acceptance(&earlier, queue, now),
+            HeldBroker::Awaited(_) => Acceptance::Stalled,
+            HeldBroker::Doubtful => Acceptance::AfterLookup,
             HeldBroker::Overdue => {
-                Admission::Refuse(SendErrorKind::BrokerAbsent { broker: queue.shared_broker().clone() })
+                Acceptance::Refuse(SendErrorKind::BrokerAbsent { broker: queue.shared_broker().clone() })
             }
         }
+    }
+
+    /// The error with which a message for `queue` would fail without a request, for lack of durability.
+    #[cold]
+    fn durability_refusal(
+        &self,
+        route: &PublishRoute,
+        queue: &MessageQueue,
+        on_outage: OnOutage,
+        now: Instant,
+    ) -> Option<SendErrorKind> {
+        let ProducerState { settings, client, batcher, .. } = &**self.producer;
+        let index = route.position(queue).filter(|_| !settings.accepts_not_durable)?;
+        let latency = &route.latencies(client.brokers.send_latencies())[index];
+        let outage = latency.durability.outage(settings.timeout, now);
+        let status = match latency.durability.obstacle(now) {
+            Some(status) if on_outage == OnOutage::Fail && latency.durability.is_between_probes(now) => {
+                status
+            }
+            Some(_) => outage?,
+            // A probe is due, and takes only one message.
+            None => outage.filter(|_| batcher.has_batch_at_broker_of(queue))?,
+        };
+        Some(SendErrorKind::AwaitingDurability { broker: latency.broker.name.clone(), status })
     }
 
     #[cold]

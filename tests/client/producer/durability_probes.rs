@@ -95,7 +95,12 @@ async fn a_probe_is_one_message_and_the_others_follow_it_in_order() {
 
         status.store(0, Relaxed);
         sleep(SECOND).await;
-        assert!(send_list(&producer, way, &events()).await.iter().all(Result::is_ok), "{way}");
+        // During a known outage, `submit` refuses messages with keys until their probe has succeeded.
+        let events = events();
+        let (probe, others) = events.split_at(usize::from(way == "submit with keys"));
+        for list in [probe, others].into_iter().filter(|list| !list.is_empty()) {
+            assert!(send_list(&producer, way, list).await.iter().all(Result::is_ok), "{way}");
+        }
         let rest = Vec::from_iter((1..50).map(|number| number.to_string())).join(" ");
         assert_eq!(requests(&broker)[sent.len()..], ["0", &rest], "{way}");
     }

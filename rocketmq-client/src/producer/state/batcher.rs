@@ -547,6 +547,13 @@ impl Batcher {
         paused
     }
 
+    /// Whether the topic of `queue` has unfinished messages with keys at the same broker.
+    pub(crate) fn has_batch_at_broker_of(&self, queue: &MessageQueue) -> bool {
+        self.with_topic(queue.topic(), |topic| {
+            topic.ordered.iter().any(|(other, it)| other.broker() == queue.broker() && !it.batches.is_empty())
+        })
+    }
+
     /// Whether each batch for the topic of `queue` must have a single key.
     pub(crate) fn requires_key(&self, queue: &MessageQueue) -> bool {
         self.with_topic(queue.topic(), |topic| topic.requires_key)

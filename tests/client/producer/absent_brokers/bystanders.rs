@@ -1,17 +1,23 @@
 //! A broker's outage stops only the messages that need that broker.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use rocketmq_client::{Producer, ProducerBuilder, SendOptions, WhenUnreachable};
 use rocketmq_transport::{Limit, RequestDeadline, test_support::LogSink};
 use tokio::time::{Instant, sleep};
 
-use super::{assert_absent, keyed, route, route_with, started};
+use super::{Servers, assert_absent, keyed, route, route_with, started};
 use crate::{
     producer::ordered_sends::batches_of,
     support::{
-        network::{MS, ROUTE, Reply},
+        network::{MS, ROUTE, Reply, SEND, Scripted},
         values::SECOND,
     },
 };
@@ -133,4 +139,58 @@ async fn calls_that_already_wait_when_their_broker_freezes_leave_capacity_for_ot
         servers.brokers[1].thaw();
     };
     tokio::join!(join_all((0..20).map(|_| submit(1))), other);
+}
+
+/// Servers whose broker b reports that it has no replica, until the status is changed.
+fn without_replica() -> (Servers, Scripted, Arc<AtomicI32>) {
+    let (servers, status) = (Servers::new(route("abc")), Arc::new(AtomicI32::new(11)));
+    let current = Arc::clone(&status);
+    let broker = servers.network.peer("b:1", move |_, _| Reply::Stored(10 * MS, current.load(Relaxed)));
+    (servers, broker, status)
+}
+
+/// Submits a message for each of 90 keys, and returns how many were refused and how many failed later.
+async fn submit_burst(producer: &Producer) -> (usize, usize) {
+    let (mut refused, mut pending) = (0, Vec::new());
+    for key in 10..100 {
+        match producer.submit(keyed(key)).await {
+            Ok(send) => pending.push(send),
+            Err(error) => refused += usize::from(error.code_id() == "RMQ-C29"),
+        }
+    }
+    let failed = join_all(pending).await.iter().filter(|sent| sent.is_err()).count();
+    assert_eq!(producer.paused_keys().len(), failed);
+    producer.resume_all_keys();
+    (refused, failed)
+}
+
+#[tokio::test(start_paused = true)]
+async fn submit_accepts_only_probes_for_a_broker_that_has_long_lacked_durability() {
+    let (servers, broker, status) = without_replica();
+    let producer = servers.network.producer().build().unwrap();
+    for _ in 0..8 {
+        submit_burst(&producer).await;
+        sleep(SECOND).await;
+    }
+    let requests = broker.count(SEND);
+    assert_eq!([submit_burst(&producer).await, submit_burst(&producer).await], [(29, 1), (30, 0)]);
+    assert_eq!(broker.count(SEND), requests + 1);
+
+    // Nothing is known after a pause, so all messages wait for the probe.
+    status.store(0, Relaxed);
+    sleep(60 * SECOND).await;
+    assert_eq!(submit_burst(&producer).await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn submit_refuses_between_probes_if_it_does_not_wait_and_never_if_it_needs_no_durability() {
+    let (servers, ..) = without_replica();
+    let client = servers.network.client();
+    let hasty = client.producer("hasty").when_unreachable(WhenUnreachable::Fail).build().unwrap();
+    let lenient = client.producer("lenient").accept_not_durable(true).build().unwrap();
+    for _ in 0..6 {
+        hasty.send(keyed(1)).await.unwrap_err();
+        assert_eq!([submit_burst(&hasty).await, submit_burst(&lenient).await], [(30, 0), (0, 0)]);
+        sleep(SECOND).await;
+    }
 }
