@@ -9,11 +9,8 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use rocketmq_transport::{Peer, PendingRequestOwner, Transport};
 use tokio::time::Instant;
 
-use super::{
-    cache::{HEARD_WITHIN, Routes},
-    publish::PublishRoute,
-};
-use crate::{message::queue::MessageQueue, protocol::route::TopicRoute};
+use super::{publish::PublishRoute, unlisted::HEARD_WITHIN};
+use crate::protocol::route::TopicRoute;
 
 /// The state of a broker whose keys are [held](PublishRoute::is_held), for one message.
 pub(crate) enum HeldBroker {
@@ -69,6 +66,26 @@ impl Absences {
             self.0.insert(name.clone(), absence);
         }
     }
+
+    /// The state of `broker` by the cached route, for a message that may wait for `patience`.
+    pub(super) fn state(
+        &mut self,
+        broker: &str,
+        patience: Duration,
+        transport: &Transport,
+        now: Instant,
+    ) -> HeldBroker {
+        let Some(absence) = self.0.get_mut(broker) else {
+            // The cached route is newer than the caller's.
+            return HeldBroker::Awaited(now.checked_add(patience));
+        };
+        absence.close_if(now, |open| !open.is_alive(transport));
+        match (&absence.connection, absence.since.checked_add(patience)) {
+            (Some(open), _) => HeldBroker::Running(Arc::clone(&open.route)),
+            (None, end) if end.is_none_or(|end| now < end) => HeldBroker::Awaited(end),
+            (None, _) => HeldBroker::Overdue,
+        }
+    }
 }
 
 impl Absence {
@@ -100,29 +117,6 @@ impl OpenConnection {
             route.broker_datas.iter().flat_map(|broker| broker.broker_addrs.values().flatten());
         !route.is_from_proxy
             && !addresses.any(|address| address.parse().is_ok_and(|it: Peer| it == self.peer))
-    }
-}
-
-impl Routes {
-    /// The state of the broker of the held `queue`, for a message that may wait for `patience`. Also requests
-    /// a lookup, so that the broker's return is noticed soon.
-    #[cold]
-    pub(crate) fn held_broker(&self, queue: &MessageQueue, patience: Duration, now: Instant) -> HeldBroker {
-        self.request_refresh(queue.shared_topic());
-        let mut topics = self.topics();
-        let Some(cached) = topics.get_mut(queue.topic()) else { return HeldBroker::Overdue };
-        let is_being_checked = cached.is_being_checked(now);
-        let Some(absence) = cached.absences.0.get_mut(queue.broker()) else {
-            // The cached route is newer than the caller's.
-            return HeldBroker::Awaited(now.checked_add(patience));
-        };
-        absence.close_if(now, |open| !open.is_alive(&self.0.servers.transport));
-        match (&absence.connection, absence.since.checked_add(patience)) {
-            (Some(open), _) => HeldBroker::Running(Arc::clone(&open.route)),
-            (None, end) if end.is_none_or(|end| now < end) => HeldBroker::Awaited(end),
-            (None, _) if is_being_checked => HeldBroker::Doubtful,
-            (None, _) => HeldBroker::Overdue,
-        }
     }
 }
 

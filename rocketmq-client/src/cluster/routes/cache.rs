@@ -13,6 +13,7 @@ use super::{
     name_servers::NameServers,
     publish::{PublishBroker, PublishRoute},
     topic::CachedTopic,
+    unlisted::HEARD_WITHIN,
 };
 use crate::{
     address::{AddressTranslation, broker::BrokerAddress},
@@ -278,7 +279,3 @@ impl Routes {
         self.0.topics.lock()
     }
 }
-
-/// How recently an unlisted broker must have responded to count as running. A running broker responds to a
-/// heartbeat every 30 s, and name servers drop a silent broker after 120 s.
-pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(60);

@@ -6,14 +6,18 @@ use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
+    absences::HeldBroker,
     cache::{Routes, StaleRoute},
     error::{LookupError, RouteError},
     publish::PublishRoute,
     topic::{CachedTopic, MAX_STALE_WAIT, MIN_REFRESH, REFRESH_STEP},
 };
-use crate::runtime::{
-    futures::{BoxFuture, boxed},
-    time::until,
+use crate::{
+    message::queue::MessageQueue,
+    runtime::{
+        futures::{BoxFuture, boxed},
+        time::until,
+    },
 };
 
 impl Routes {
@@ -31,6 +35,19 @@ impl Routes {
         }
         if let Some(task) = task {
             self.start(topic.clone(), task);
+        }
+    }
+
+    /// The state of the broker of the held `queue`, for a message that may wait for `patience`. Also requests
+    /// a lookup, so that the broker's return is noticed soon.
+    #[cold]
+    pub(crate) fn held_broker(&self, queue: &MessageQueue, patience: Duration, now: Instant) -> HeldBroker {
+        self.request_refresh(queue.shared_topic());
+        let mut topics = self.topics();
+        let Some(cached) = topics.get_mut(queue.topic()) else { return HeldBroker::Overdue };
+        match cached.absences.state(queue.broker(), patience, &self.0.servers.transport, now) {
+            HeldBroker::Overdue if cached.is_being_checked(now) => HeldBroker::Doubtful,
+            state => state,
         }
     }
 

@@ -3,7 +3,7 @@
 //! A restarted name server does not list a broker until the broker registers again. Consumers then give up
 //! the broker's queues, and need its address to commit and unlock them first.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use rocketmq_transport::{Peer, PendingRequestOwner, Transport};
 
@@ -40,3 +40,7 @@ impl UnlistedMasters {
         (transport.generation(peer) == Some(*generation)).then(|| peer.clone())
     }
 }
+
+/// How recently an unlisted broker must have responded to count as running. A running broker responds to a
+/// heartbeat every 30 s, and name servers drop a silent broker after 120 s.
+pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(60);
