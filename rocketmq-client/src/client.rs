@@ -394,9 +394,9 @@ impl ClientBuilder {
     /// absent from a topic's route, as it is during a restart. Default 10 minutes. With zero, keys move at
     /// once, as in the Java client, which breaks their order.
     ///
-    /// Meanwhile, sends with that broker's keys wait until it has been absent for their timeout, and then fail
-    /// with [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). They continue at a master
-    /// whose connection is still open, for up to two minutes.
+    /// Meanwhile, sends with that broker's keys wait until it has been absent for their timeout, and then
+    /// fail with [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). They continue at a
+    /// master whose connection is still open, for up to two minutes.
     ///
     /// The time counts from the client's first route without the master, which can be its very first route if
     /// that lists a replica. At the first lookup after it, the broker counts as removed and the keys move.

@@ -6,6 +6,7 @@ mod schedules {
     pub(crate) mod delivery_schedules;
     mod figures;
     mod key_schedules;
+    mod outage_schedules;
     mod overload_schedules;
     mod pipeline_schedules;
     mod tag_schedules;

@@ -79,8 +79,8 @@ impl CachedTopic {
         self.lookup.as_ref().filter(|lookup| lookup.is_in_flight())
     }
 
-    /// Whether the route is too old to fail a send by, and the lookup in flight is worth a wait. A steady load
-    /// keeps the route young, so it never waits, even if the name servers are slow or down.
+    /// Whether the route is too old to fail a send by, and the lookup in flight is worth a wait. A steady
+    /// load keeps the route young, so it never waits, even if the name servers are slow or down.
     pub(super) fn is_being_checked(&self, now: Instant) -> bool {
         self.checked_at + 2 * MAX_REQUEST_PAUSE < now
             && self.in_flight().is_some_and(|lookup| now < lookup.began + MAX_STALE_WAIT)
