@@ -6,7 +6,7 @@ mod replica;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions};
+use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions, WhenUnreachable};
 use rocketmq_tests::apache::{Cluster, Member};
 use rocketmq_transport::{Certainty, RequestDeadline};
 use tokio::time::{Instant, sleep};
@@ -19,11 +19,19 @@ async fn queues(
     topic: &str,
     timeout: Duration,
 ) -> Vec<Result<(String, u32), SendError>> {
+    let mut options = SendOptions::default();
+    options.deadline = Some(RequestDeadline::after(timeout));
+    queues_with(producer, topic, &options).await
+}
+
+async fn queues_with(
+    producer: &Producer,
+    topic: &str,
+    options: &SendOptions,
+) -> Vec<Result<(String, u32), SendError>> {
     let send = async |key: u8| {
         let message = Message::new(topic, "body").with_sharding_key(format!("customer-{key}"));
-        let mut options = SendOptions::default();
-        options.deadline = Some(RequestDeadline::after(timeout));
-        let receipt = producer.send_with(message.expect("a valid key"), options).await?;
+        let receipt = producer.send_with(message.expect("a valid key"), options.clone()).await?;
         Ok((receipt.broker().to_owned(), receipt.queue().id()))
     };
     join_all((0..16).map(send)).await
@@ -65,7 +73,10 @@ async fn queues_while_unlisted(
         // A queue that the route lacks makes the client look the route up.
         drop(send_to("broker-a", 99).await);
     }
-    let sends = queues(producer, topic, Duration::from_secs(10)).await;
+    // A send that waited would see the broker's next registration.
+    let mut options = SendOptions::default();
+    options.when_unreachable = Some(WhenUnreachable::Fail);
+    let sends = queues_with(producer, topic, &options).await;
     // A change of its permission makes the broker register all topics.
     cluster.request(1, UPDATE_BROKER_CONFIG, &[], "brokerPermission=6").expect("a running broker");
     cluster.wait_for_route(topic, |_| true).expect("running brokers");
