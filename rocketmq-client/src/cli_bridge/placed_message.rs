@@ -30,7 +30,6 @@ pub struct PlacedMessage {
 }
 
 /// Makes the messages of a consumer keep their compressed bodies, for [`PlacedMessage::copy`].
-#[must_use]
 pub fn keep_stored_bodies(mut builder: PullConsumerBuilder) -> PullConsumerBuilder {
     builder.settings.decode.keeps_stored_body = true;
     builder
