@@ -142,11 +142,11 @@ impl OrderedSender {
             let (count, bytes) = self.admit(&messages[next..], began);
             let mut lanes = BTreeMap::<_, Vec<_>>::new();
             for (index, placed) in messages.iter().enumerate().skip(next).take(count) {
-                let lane = Lane { queue: &placed.queue, is_bound: placed.has_order || has_one_queue };
-                lanes.entry(lane).or_default().push(index);
+                // Messages without an order have lanes of their own, so that they can move to another broker.
+                lanes.entry((&placed.queue, placed.has_order || has_one_queue)).or_default().push(index);
             }
             next += count;
-            let round = join_all(lanes.iter().map(|(lane, indexes)| list.send_lane(*lane, indexes)));
+            let round = join_all(lanes.values().map(|indexes| list.send_lane(indexes)));
             let release = |took| self.window.lock().remove(bytes, took, Instant::now());
             let is_stored = on_cancel(round, || release(None)).await.into_iter().all(|is_stored| is_stored);
             release(is_stored.then(|| began.elapsed()));
@@ -170,14 +170,6 @@ impl OrderedSender {
     }
 }
 
-/// Identifies the messages of a round that are sent one request after the other.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Lane<'a> {
-    queue: &'a MessageQueue,
-    /// Whether they have to go to `queue`. Otherwise each request selects its own.
-    is_bound: bool,
-}
-
 /// One call of [`OrderedSender::send`]. One task polls all its queues, so the atomics need no ordering.
 struct Sending<'a> {
     producer: &'a ProducerState,
@@ -197,13 +189,13 @@ impl Sending<'_> {
         if self.stop.is_cancelled() { limit.min(self.tried.load(Relaxed)) } else { limit }
     }
 
-    /// Sends the messages at `indexes`, and returns whether all are stored.
-    async fn send_lane(&self, lane: Lane<'_>, indexes: &[usize]) -> bool {
+    /// Sends the messages at `indexes` one request after the other, and returns whether all are stored. Those
+    /// with an order have the same queue. If there are none, each request selects its own.
+    async fn send_lane(&self, indexes: &[usize]) -> bool {
         let mut placed = unify_formats(&Vec::from_iter(indexes.iter().map(|index| &self.messages[*index])));
-        let options =
-            SendOptions { queue: lane.is_bound.then(|| lane.queue.clone()), ..SendOptions::default() };
-        let mut sender = ListSender::new(self.producer, options);
-        sender.is_ordered = lane.is_bound;
+        let queue = placed.iter().find(|placed| placed.has_order).map(|placed| placed.queue.clone());
+        let mut sender = ListSender::new(self.producer, SendOptions { queue, ..SendOptions::default() });
+        sender.is_ordered = sender.options.queue.is_some();
         let max_bytes = BatchLimits::default().max_bytes.min(self.producer.settings.max_message_size);
         // The messages before this position were in a rejected batch. Alone they may succeed, as with a proxy
         // that wants one key in a request, or else they show which one is at fault.

@@ -161,6 +161,25 @@ async fn lines_without_an_order_move_to_another_broker_and_their_failure_stops_n
     assert_eq!(target.stored("t").last().unwrap().body, "last");
 }
 
+#[tokio::test]
+async fn lines_without_an_order_follow_a_topic_with_one_queue_to_another_broker() {
+    let target = EmbeddedBroker::builder().brokers(2).topic("t", 1).start().await.unwrap();
+    let allow = async |broker: usize, permission: &str| {
+        let line = format!("topic create -n {} -t t --update --brokers broker-{broker}", target.namesrv());
+        let ended = rmq(&format!("{line} --permission {permission}")).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    allow(1, "read").await;
+    let line = format!("produce -n {} -t t --input json --file -", target.namesrv());
+    let mut running = RunningProcess::start(&line);
+    running.stdin.write_all(b"{\"body\":\"a\"}\n").await.unwrap();
+    until(|| target.stored_count("t") == 1).await;
+    allow(1, "read-write").await;
+    allow(0, "read").await;
+    running.stdin.write_all(b"{\"body\":\"b\"}\n").await.unwrap();
+    until(|| target.stored_count("t") == 2).await;
+}
+
 #[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_interrupt_sends_what_the_pipe_holds_but_not_a_line_that_was_cut_off() {

@@ -237,7 +237,7 @@ async fn fail_for_long(producer: &Producer) {
 async fn sends_still_wait_with_a_longer_timeout_or_after_a_quiet_time() {
     for (timeout, quiet) in [(60 * SECOND, Duration::ZERO), (3 * SECOND, 60 * SECOND)] {
         let network = Network::default();
-        network.name_server(ONE_QUEUE);
+        network.name_server(TWO_BROKERS);
         let (_, status) = broker(&network, "a:1", MS, 11);
         let client = network.client();
         fail_for_long(&client.producer("hasty").build().unwrap()).await;
@@ -247,6 +247,53 @@ async fn sends_still_wait_with_a_longer_timeout_or_after_a_quiet_time() {
         for sent in join_all((0..20).map(|_| producer.send(keyed("0")))).await {
             sent.unwrap();
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_sends_after_a_long_outage_wait_for_a_quick_probe() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    let (_, status) = broker(&network, "a:1", MS, 11);
+    let producer = network.producer().build().unwrap();
+    fail_for_long(&producer).await;
+    status.store(0, Relaxed);
+    sleep(2 * SECOND).await;
+    for sent in join_all((0..8).map(|_| producer.send(keyed("0")))).await {
+        sent.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_short_faults_with_a_quiet_hour_between_them_are_no_long_outage() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    // The twelve one-way messages between the two failures count too.
+    network.peer("a:1", |_, number| Reply::Stored(MS, if number < 14 { 11 } else { 0 }));
+    let producer = network.producer().build().unwrap();
+    producer.send(keyed("0")).await.unwrap_err();
+    // The route stays in use, so that the client keeps what it knows of the broker.
+    for _ in 0..12 {
+        sleep(300 * SECOND).await;
+        producer.send_oneway(keyed("0")).await.unwrap();
+    }
+    let sent = join_all((0..20).map(|_| producer.send(keyed("0")))).await;
+    assert_eq!(sent.iter().filter(|sent| sent.is_ok()).count(), 19);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_does_not_use_up_its_input_while_no_broker_of_the_topic_works() {
+    for (message, route) in [(message(), ONE_QUEUE), (keyed("0"), ONE_QUEUE), (message(), TWO_BROKERS)] {
+        let network = Network::default();
+        network.name_server(route);
+        network.always("b:1", Reply::Answer(MS, 16, "no permission"));
+        network.peer("a:1", |_, number| Reply::Stored(MS, if number < 12 { 11 } else { 0 }));
+        let producer = network.producer().build().unwrap();
+        let mut failed = 0;
+        for _ in 0..1_000 {
+            failed += usize::from(producer.send(message.clone()).await.is_err());
+        }
+        assert_eq!(failed, 12);
     }
 }
 

@@ -3,13 +3,14 @@
 
 use rocketmq_client::{AutoBatch, Message, Producer};
 use rocketmq_transport::Command;
+use tokio::time::Instant;
 
 use crate::{
     producer::{
         durability_probes::{WAYS, send_list},
         ordered_sends::requests,
     },
-    support::network::{Network, ONE_QUEUE, Reply, SEND, STORED, TWO_BROKERS, answer},
+    support::network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, TWO_BROKERS, answer},
 };
 
 fn compacted(request: &Command, _: usize) -> Reply {
@@ -110,5 +111,36 @@ async fn the_refusal_of_the_first_message_by_a_busy_broker_is_that_of_its_batch(
             assert!(outcome.unwrap_err().to_string().contains("busy"), "{way}");
         }
         assert_eq!(broker.count(SEND), 1, "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_hedged_to_a_broker_that_has_had_no_message_yet() {
+    for way in &WAYS[1..] {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        let brokers = ["a:1", "b:1"].map(|address| network.always(address, STORED));
+        let (producer, messages) = (producer(&network), messages("0 1 2"));
+        send_list(&producer, way, &messages).await;
+        // Both requests have gone to one broker, and the next turn is the other's. A plain send uses it up.
+        let used = brokers.iter().find(|broker| broker.count(SEND) == 2).unwrap();
+        producer.send(messages[0].clone().with_keys(["key"])).await.unwrap();
+        assert_eq!(used.count(SEND), 2);
+        used.freeze();
+        let began = Instant::now();
+        assert!(send_list(&producer, way, &messages).await.iter().all(Result::is_ok), "{way}");
+        assert!(began.elapsed() > 100 * MS, "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_divided_only_once_however_many_slow_brokers_there_are() {
+    for way in &WAYS[1..] {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        let brokers = network.brokers([Reply::Stored(1_400 * MS, 0)]);
+        let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3 4")).await;
+        assert!(outcomes.iter().all(Result::is_ok), "{way}: {outcomes:?}");
+        assert_eq!(brokers.iter().map(|broker| broker.count(SEND)).sum::<usize>(), 2, "{way}");
     }
 }

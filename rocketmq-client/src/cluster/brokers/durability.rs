@@ -40,7 +40,7 @@ struct Fault {
     status: SendStatus,
     /// The start of the latest attempt that was not durable. Only a later one can show a recovery.
     began: Instant,
-    /// When the first and the latest of those attempts ended.
+    /// When the first and the latest of those attempts ended. The first is that after the last quiet time.
     first_failure: Instant,
     latest_failure: Instant,
     /// `None` while a probe is in flight.
@@ -91,6 +91,14 @@ impl Durability {
         (is_recent && latest_failure - first_failure > timeout).then_some(status)
     }
 
+    /// How much longer the probe in flight is worth waiting for during an [`outage`](Self::outage). Zero if
+    /// there is none.
+    pub(crate) fn probe_grace(&self, now: Instant) -> Duration {
+        let fault = self.fault.lock();
+        let probing = fault.as_ref().filter(|fault| fault.next_probe.is_none());
+        probing.map_or(Duration::ZERO, |fault| fault.probed_at + PROBE_GRACE - now)
+    }
+
     /// Records that a route lists this number of the broker's `nodes`, which are its master and its replicas.
     /// Returns whether that is the first count since the fault began.
     pub(crate) fn record_listed(&self, nodes: usize, now: Instant) -> bool {
@@ -115,6 +123,10 @@ impl Durability {
         match &mut *fault {
             _ if status == SendStatus::Stored => drop(fault.take_if(|known| known.began < began)),
             Some(known) => {
+                if began > known.latest_failure + MAX_QUIET {
+                    // The broker may have recovered in between.
+                    known.first_failure = now;
+                }
                 (known.status, known.began, known.latest_failure) = (status, known.began.max(began), now);
             }
             None => {
@@ -182,6 +194,11 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between probes. It is well below the default timeout, so that waiting sends see a
 /// recovery.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Failures that are further apart do not show that the fault has lasted.
+const MAX_QUIET: Duration = Duration::from_secs(5);
+/// Long enough for a broker that has recovered to confirm a probe, and a small part of the time between
+/// probes.
+const PROBE_GRACE: Duration = Duration::from_millis(100);
 /// How long a replica is given after a route lists it again. It registers seconds before it replicates.
 const CATCH_UP: Duration = Duration::from_secs(30);
 /// The pause between probes whose failure the application sees, while no route shows a recovery.

@@ -177,7 +177,7 @@ impl<'s> Execution<'s> {
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
-            if let Some(cause) = spec.division_cause(latency, history.now()) {
+            if let Some(cause) = spec.division_cause(latency, rival.is_some(), history.now()) {
                 // A batch that is in flight cannot be divided, so it is not hedged to this broker.
                 if rival.is_none() {
                     let queue = routing.route().brokers()[pick.index].queue(pick.queue_id);

@@ -5,7 +5,7 @@
 //! waiting send therefore gives up its permit, and holds as little as a send that has none yet. Without it,
 //! waiting sends may retain half of the client's bytes, and further ones fail at once.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::Stage;
 use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
@@ -19,11 +19,8 @@ use super::{
     wait_queues::wait_for_permit,
 };
 use crate::{
-    cluster::brokers::latency::BrokerLatency,
     producer::{
-        outcome::error_kind::SendErrorKind,
-        policy::{plan::Alternative, select::TriedBrokers},
-        state::permits::SendPermit,
+        outcome::error_kind::SendErrorKind, policy::select::TriedBrokers, state::permits::SendPermit,
     },
     runtime::time::until,
 };
@@ -56,8 +53,11 @@ impl<'s> Parking<'_, 's> {
         }
     }
 
-    /// Waits until a broker that the send may use has recovered, or is due for a probe. Fails as soon as all
-    /// of them have lacked durability for longer than the send's timeout.
+    /// Waits until a broker that the send may use has recovered, or is due for a probe.
+    ///
+    /// Once the broker has lacked durability for longer than the send's timeout, a send that is bound to it
+    /// fails instead, so that its caller can go on with the topic's other brokers. If none of them works,
+    /// failing early would only make the caller use up its input.
     pub(super) async fn until_durable(mut self, tried: &TriedBrokers) -> Result<(), SendErrorKind> {
         let spec = self.spec;
         let waits_for_outage = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
@@ -68,20 +68,20 @@ impl<'s> Parking<'_, 's> {
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
             && let Some(status) = latency.durability.obstacle(self.history.now())
         {
-            let is_hopeless = |latency: &Arc<BrokerLatency>| {
-                latency.durability.outage(timeout, self.history.now()).is_some()
-            };
-            let are_all_hopeless = match pick.alternative {
-                Alternative::Available => self.routing.latencies().iter().all(is_hopeless),
-                Alternative::Unavailable => is_hopeless(&latency),
+            let has_bystanders = || self.routing.latencies().iter().any(|it| !it.durability.is_lacking());
+            let patience = match latency.durability.outage(timeout, self.history.now()) {
+                Some(_) if self.routing.is_bound() && has_bystanders() => {
+                    latency.durability.probe_grace(self.history.now())
+                }
+                _ => Duration::MAX,
             };
             // Until a probe in flight has ended, nobody knows whether a short outage still lasts.
             let may_wait = room.is_some()
-                && !are_all_hopeless
+                && !patience.is_zero()
                 && (waits_for_outage || !latency.durability.is_between_probes(self.history.now()));
             if may_wait {
                 let changed = latency.durability.changed(self.history.now());
-                self.history.wait(spec, until(spec.deadline.at(), changed)).await?;
+                self.history.wait(spec, until(spec.deadline.capped(patience).at(), changed)).await?;
             } else {
                 // A caller that retries at once must leave its thread to the probe.
                 consume_budget().await;

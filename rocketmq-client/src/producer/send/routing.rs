@@ -102,6 +102,11 @@ impl<'s> Routing<'s> {
         &self.route
     }
 
+    /// Whether the send may use only one queue.
+    pub(super) const fn is_bound(&self) -> bool {
+        self.queue.is_some()
+    }
+
     /// Returns the send's required queue if it is not in the route.
     #[inline]
     pub(super) fn missing_queue(&self) -> Option<MessageQueue> {

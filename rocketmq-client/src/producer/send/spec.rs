@@ -139,7 +139,12 @@ impl<'p> SendSpec<'p> {
 
     /// Why the batch may not go as a whole to the broker of `latency` at `now`.
     #[inline]
-    pub(super) fn division_cause(&self, latency: &BrokerLatency, now: Instant) -> Option<DivisionCause> {
+    pub(super) fn division_cause(
+        &self,
+        latency: &BrokerLatency,
+        is_hedge: bool,
+        now: Instant,
+    ) -> Option<DivisionCause> {
         if self.divisibility == Divisibility::Whole {
             return None;
         }
@@ -147,7 +152,13 @@ impl<'p> SendSpec<'p> {
             // Until a probe is due, the batch waits as a whole.
             return latency.durability.obstacle(now).is_none().then_some(DivisionCause::Probe);
         }
-        let is_accepted = || self.producer.keyless.is_accepted(self.message.topic(), &latency.broker.name);
+        let (keyless, topic) = (&self.producer.keyless, self.message.topic());
+        // A hedge, or the rest that follows a head, has spent a request's time and may not have enough for two
+        // more. It relies on the topic being of the same kind at all its brokers.
+        let is_accepted = || match is_hedge || self.first_broker.is_some() {
+            true => keyless.is_accepted_anywhere(topic),
+            false => keyless.is_accepted(topic, &latency.broker.name),
+        };
         (self.divisibility == Divisibility::WithKeyless && !is_accepted()).then_some(DivisionCause::Keyless)
     }
 

@@ -23,6 +23,10 @@ impl KeylessTopics {
         self.0.lock().get(topic).is_some_and(|brokers| brokers.contains(broker))
     }
 
+    pub(crate) fn is_accepted_anywhere(&self, topic: &str) -> bool {
+        self.0.lock().contains_key(topic)
+    }
+
     /// Records that a single message without keys was stored in `queue`.
     pub(crate) fn record(&self, queue: &MessageQueue) {
         if self.is_accepted(queue.topic(), queue.broker()) {
