@@ -503,3 +503,18 @@ async fn a_refusal_in_one_topic_ends_a_copy_that_follows_several() {
     let ended = timeout(PATIENCE, rmq(&line)).await.expect("the copy ends");
     assert!(ended.code == Some(1) && ended.err.contains("cannot be copied"), "{ended:?}");
 }
+
+#[tokio::test]
+async fn a_closed_broker_of_the_target_does_not_move_the_queues_of_the_others() {
+    let start = || EmbeddedBroker::builder().brokers(3).topic("t", 2).start();
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    orders::store(&source, 0..1).await;
+    let close =
+        format!("topic create -n {} -t t --update --permission read --broker broker-0", target.namesrv());
+    assert_eq!(rmq(&close).await.code, Some(0));
+    assert_eq!(rmq(&copy_line(&source, &target)).await.code, Some(0));
+    let copies = BTreeMap::from_iter(target.stored("t").into_iter().map(|it| (it.body, it.queue)));
+    for original in source.stored("t").iter().filter(|it| !it.properties.contains_key("__SHARDINGKEY")) {
+        assert!(original.queue.broker() == "broker-0" || copies[&original.body] == original.queue);
+    }
+}

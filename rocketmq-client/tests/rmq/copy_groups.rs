@@ -6,8 +6,8 @@ use rocketmq_client::{EmbeddedBroker, Message, MessageFilter, MessageQueue, Queu
 use serde_json::Value;
 
 use crate::{
-    orders::{client, set_fault, struck},
-    process::{PATIENCE, rmq},
+    orders::{clear_faults, client, set_fault, struck},
+    process::{PATIENCE, RunningProcess, rmq},
 };
 
 /// The command that copies `t` with all brokers named.
@@ -154,12 +154,35 @@ async fn a_group_stops_at_a_copy_from_another_cluster_with_the_same_names() {
 }
 
 #[tokio::test]
-async fn a_backlog_that_was_not_copied_is_reported() {
+async fn no_group_moves_to_a_target_that_lacks_its_backlog() {
+    let (source, rehearsal) = (one_queue().await, one_queue().await);
+    let target = EmbeddedBroker::start().await.unwrap();
+    fill(&source, "t", &[3]).await;
+    commit(&source, "billing", "t", &[1]).await;
+    assert_eq!(rmq(&move_line(&source, &rehearsal)).await.code, Some(0));
+    let line = format!("{} --groups billing", move_line(&source, &target));
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(1) && ended.err.contains("mover has already read a part of t"), "{ended:?}");
+    assert!(ended.err.contains("2 messages of t wait for billing at the source, but only 0"), "{ended:?}");
+    assert_eq!(committed(&target, "billing", "t").await, [-1]);
+    assert_eq!(rmq(&line.replace("-g mover", "-g new")).await.code, Some(0));
+    assert_eq!(committed(&target, "billing", "t").await, [1]);
+
+    let line = format!("{} --groups billing --to-topic rest --abandon-missing", move_line(&source, &target));
+    assert_eq!((rmq(&line).await.code, committed(&target, "billing", "rest").await), (Some(0), vec![0]));
+}
+
+#[tokio::test]
+async fn a_message_that_arrives_during_the_last_copy_does_not_stop_the_groups() {
     let (source, target) = (one_queue().await, one_queue().await);
     fill(&source, "t", &[3]).await;
     commit(&source, "billing", "t", &[1]).await;
-    let ended = rmq(&format!("{} --groups billing --from latest", move_line(&source, &target))).await;
-    assert!(ended.err.contains("2 messages of t wait for billing at the source, but only 0"), "{ended:?}");
+    set_fault(&target, "code=310,answer=17:not here");
+    let mut running = RunningProcess::start(&format!("{} --groups billing", move_line(&source, &target)));
+    running.wait_for_stderr("waiting for the target").await;
+    fill(&source, "t", &[1]).await;
+    clear_faults(&target);
+    assert_eq!((running.end().await.0, committed(&target, "billing", "t").await), (Some(0), vec![1]));
 }
 
 #[tokio::test]

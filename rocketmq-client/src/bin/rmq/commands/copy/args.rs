@@ -51,8 +51,9 @@ pub(crate) struct CopyArgs {
     /// provably a copy of one that it has consumed. Its offsets at the source stay as they are. So does an
     /// offset that the target already has; if that differs, the exit code is 1.
     ///
-    /// No offset is set if a group has members at either side, has no offsets in the topics, or has retries
-    /// that wait. Both sides must let the group TOOLS_CONSUMER read the topics.
+    /// No offset is set if a group has members at either side, has no offsets in the topics, has retries that
+    /// wait, or has a shorter backlog at the target than at the source. Both sides must let the group
+    /// TOOLS_CONSUMER read the topics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     #[arg(requires_all = ["brokers", "to_brokers"], conflicts_with = "follow")]
     pub(super) groups: Vec<String>,
@@ -60,6 +61,11 @@ pub(crate) struct CopyArgs {
     /// Moves the --groups even if their retries still wait. Those messages stay behind at the source
     #[arg(long, requires = "groups")]
     pub(super) abandon_retries: bool,
+
+    /// Moves the --groups even if the target lacks messages that they have not consumed. A compacted topic
+    /// needs this, since its offsets count messages that no longer exist
+    #[arg(long, requires = "groups")]
+    pub(super) abandon_missing: bool,
 
     /// Where to start if the group has not consumed the topic before: `earliest`, `latest`, or a time such as
     /// -1h or 2026-05-01T12:00:00+08:00

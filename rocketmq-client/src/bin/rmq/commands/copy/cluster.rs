@@ -223,6 +223,21 @@ impl Topic<'_> {
         let earlier = self.brokers[..index].iter().map(write_queues);
         (queue.id() < self.brokers[index].write_queues).then(|| earlier.fold(queue.id(), u32::saturating_add))
     }
+
+    /// The broker and the id of the queue at `position`, with the broker as in a [stable
+    /// name](Self::stable_name).
+    pub(super) fn queue_at(&self, mut position: u32) -> Option<(&str, u32)> {
+        if self.is_static() {
+            return Some(("", position));
+        }
+        for broker in &self.brokers {
+            match position.checked_sub(broker.write_queues) {
+                Some(rest) => position = rest,
+                None => return Some((&broker.name, position)),
+            }
+        }
+        None
+    }
 }
 
 /// Prints the options that name the brokers of `topics`, unless the operator has named them all.

@@ -39,6 +39,7 @@ pub(super) async fn missing(
         if !create_topic(original, to, name, &shares).await? {
             untyped.push(name.as_str());
         }
+        warn_of_progress(original, &args.group).await;
     }
     if !untyped.is_empty() {
         stderr::print(&format!(
@@ -57,6 +58,18 @@ pub(super) async fn missing(
         }
     }
     Ok(())
+}
+
+/// Warns that a new topic will lack what `group` has passed, as after a rehearsal with the same group.
+async fn warn_of_progress(original: &Topic<'_>, group: &str) {
+    let committed = original.cluster.offsets.committed(group, original.queues.clone()).await;
+    if committed.iter().any(|(_, offset)| matches!(offset, Ok(Some(1..)))) {
+        let topic = original.name;
+        stderr::print(&format!(
+            "warning: {group} has already read a part of {topic}, which the new topic will lack; to copy \
+             everything, use a new --group"
+        ));
+    }
 }
 
 /// Divides `total` queues among `brokers` as evenly as possible. Omits a broker that gets none.

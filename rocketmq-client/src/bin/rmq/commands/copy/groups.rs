@@ -41,7 +41,7 @@ pub(super) struct GroupOffset {
 struct Reading<'a> {
     group: &'a str,
     committed: Committed,
-    /// The messages that it has not consumed.
+    /// The messages that it has not consumed, and that the copy has passed.
     waiting: i64,
 }
 
@@ -76,19 +76,28 @@ pub(super) async fn move_all(
     }
     let total = plans.iter().flat_map(|(_, ends, _)| ends).map(|(_, end)| end.unsigned_abs()).sum();
     let bar = progress::bar(Some(total), log);
-    let moved = async {
+    let translating = async {
+        let mut translated = Vec::new();
         for (topic, ends, readings) in &plans {
-            let translated = translate_topic(topic, ends, readings, &bar).await?;
-            for (reading, offsets) in readings.iter().zip(translated) {
-                warn_of_missing(&topic.from, reading, ends, &offsets, &bar);
-                commit(&topic.to, reading.group, ends, &offsets, done).await?;
-            }
+            let offsets = translate_topic(topic, ends, readings, &bar).await?;
+            translated.extend(
+                readings.iter().zip(offsets).map(|(reading, offsets)| (topic, ends, reading, offsets)),
+            );
         }
-        Ok(())
+        Ok::<_, CommandError>(translated)
     };
-    let moved = moved.await;
+    let translated = translating.await;
     bar.finish_and_clear();
-    moved.and_then(|()| none_differs(done))
+    let translated = translated?;
+    if !args.abandon_missing {
+        for (topic, ends, reading, offsets) in &translated {
+            has_backlog(topic.from.name, reading, ends, offsets)?;
+        }
+    }
+    for (topic, ends, reading, offsets) in &translated {
+        commit(&topic.to, reading.group, ends, offsets, done).await?;
+    }
+    none_differs(done)
 }
 
 /// Checks that `group` can be moved. Returns its progress in each of `topics`, or `None` if it does not read
@@ -107,7 +116,7 @@ async fn read_group<'a>(
     let mut readings = Vec::new();
     let mut names = Vec::new();
     for TopicPair { from, .. } in topics {
-        let reading = read_topic(from, group).await?;
+        let reading = read_topic(from, group, &args.group).await?;
         names.extend(reading.is_some().then(|| from.name.to_owned()));
         readings.push(reading);
     }
@@ -125,7 +134,11 @@ async fn read_group<'a>(
     Ok(readings)
 }
 
-async fn read_topic<'a>(topic: &Topic<'_>, group: &'a str) -> Result<Option<Reading<'a>>, CommandError> {
+async fn read_topic<'a>(
+    topic: &Topic<'_>,
+    group: &'a str,
+    copy_group: &str,
+) -> Result<Option<Reading<'a>>, CommandError> {
     let offsets = &topic.cluster.offsets;
     let committed = offsets.committed(group, topic.queues.clone()).await.into_complete();
     let committed = committed.map_err(|error| Side::Source.failed(error))?.into_iter();
@@ -136,7 +149,10 @@ async fn read_topic<'a>(topic: &Topic<'_>, group: &'a str) -> Result<Option<Read
     }
     let ends = offsets.latest(topic.queues.clone()).await.into_complete();
     let ends = ends.map_err(|error| Side::Source.failed(error))?;
-    let waiting = unread(offsets, group, &ends).await.map_err(|error| Side::Source.failed(error))?;
+    let unread =
+        async |group: &str| unread(offsets, group, &ends).await.map_err(|error| Side::Source.failed(error));
+    // What has arrived since the copy began is left for a later run.
+    let waiting = unread(group).await? - unread(copy_group).await?;
     Ok(Some(Reading { group, committed, waiting }))
 }
 
@@ -189,26 +205,23 @@ async fn translate_topic(
     Ok(translated)
 }
 
-/// This is only a warning, since an offset need not have a message, as after a compaction.
-fn warn_of_missing(
-    from: &Topic<'_>,
+/// Fails if fewer messages follow the group's `offsets` at the target than it has not consumed at the source.
+fn has_backlog(
+    topic: &str,
     reading: &Reading<'_>,
     ends: &[(MessageQueue, i64)],
     offsets: &[i64],
-    bar: &ProgressBar,
-) {
+) -> Result<(), CommandError> {
     let Reading { group, waiting, .. } = reading;
     let copies: i64 = ends.iter().zip(offsets).map(|((_, end), offset)| end - offset).sum();
-    if copies < *waiting {
-        let topic = from.name;
-        bar.suspend(|| {
-            stderr::print(&format!(
-                "warning: {waiting} messages of {topic} wait for {group} at the source, but only {copies} at the \
-                 target; the others have arrived since the copy began, lie before its --from, or have expired \
-                 at the target"
-            ));
-        });
+    if copies >= *waiting {
+        return Ok(());
     }
+    Err(CommandError::failed(format_args!(
+        "no group was moved: {waiting} messages of {topic} wait for {group} at the source, but only {copies} at \
+         the target. The copy's group has started after them or copied them elsewhere, or the target has deleted \
+         them. Copy again with a new --group, or pass --abandon-missing"
+    )))
 }
 
 /// Commits those `offsets` that `group` lacks. Each queue needs one, even an empty one: without it, Java's

@@ -21,6 +21,7 @@ use crate::{error::CommandError, output::tally::Tally};
 
 pub(super) struct Target<'a> {
     from: &'a Topic<'a>,
+    to: &'a Topic<'a>,
     sender: OrderedSender,
     topic: Arc<str>,
     /// Whether both topics have the same number of queues for sending.
@@ -49,6 +50,7 @@ impl<'a> Target<'a> {
         sender.start().await.map_err(|error| Side::Target.failed(error))?;
         Ok(Self {
             from,
+            to,
             sender,
             topic: to.name.into(),
             has_equal_queues: from.write_queues() == to.write_queues(),
@@ -128,11 +130,12 @@ impl<'a> Target<'a> {
         copies::complete(&mut message, original.message_id(), original.properties());
         let source = self.from.stable_name(original.queue());
         let position = self.from.position(original.queue()).filter(|_| self.has_equal_queues);
-        let queue = match (self.sender.queue_of_key(&message).await?, position) {
-            (Some(queue), _) => queue,
-            // A selector that stores no key, as Java's, chooses the same position at both sides.
-            (None, Some(position)) => self.sender.queue_like("", position).await?,
-            (None, None) => self.sender.queue_like(source.broker(), source.id()).await?,
+        // A selector that stores no key, as Java's, chooses the same position at both sides.
+        let (broker, id) =
+            position.and_then(|it| self.to.queue_at(it)).unwrap_or((source.broker(), source.id()));
+        let queue = match self.sender.queue_of_key(&message).await? {
+            Some(queue) => queue,
+            None => self.sender.queue_like(broker, id).await?,
         };
         // A broker may store a message with a priority in another queue.
         let certain_queue = message.priority().is_none().then_some(&queue);
