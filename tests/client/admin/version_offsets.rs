@@ -79,7 +79,7 @@ fn old_broker(
         script(request).unwrap_or_else(|| match request.code().0 {
             201 => body(r#"{"subscriptionGroupTable":{"billing":{"groupName":"billing"}}}"#),
             202 => body(
-                r#"{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"orders"}:{"minOffset":0,"maxOffset":203,"lastUpdateTimestamp":1}}}"#,
+                r#"{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"orders"}:{"minOffset":0,"maxOffset":203,"lastUpdateTimestamp":140}}}"#,
             ),
             RESET if request.language().as_deref() == Some("RUST") => answer(1, "java.lang.NullPointerException"),
             203 | RESET => answer(206, "not online"),

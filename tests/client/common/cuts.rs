@@ -232,7 +232,9 @@ async fn a_batch() {
 async fn an_automatic_batch() {
     assert_certain(SEND, async |client| {
         let producer = client.producer("shop").auto_batch(AutoBatch::default()).build().unwrap();
-        let (one, other) = tokio::join!(producer.send(message()), producer.send(message()));
+        // Without keys, the first message would go alone.
+        let send = || producer.send(message().with_keys(["k"]));
+        let (one, other) = tokio::join!(send(), send());
         one.err().into_iter().chain(other.err()).map(|error| error.certainty())
     })
     .await;

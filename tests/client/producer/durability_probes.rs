@@ -228,7 +228,7 @@ async fn after_one_timeout_workers_spend_their_time_on_the_healthy_broker() {
 async fn fail_for_long(producer: &Producer) {
     let began = Instant::now();
     while began.elapsed() < 10 * SECOND {
-        producer.send(keyed("0")).await.unwrap_err();
+        producer.send(keyed("0")).await.expect_err("a broker without durability");
         sleep(100 * MS).await;
     }
 }
