@@ -467,7 +467,9 @@ impl Message {
 impl From<&ReceivedMessage> for Message {
     fn from(received: &ReceivedMessage) -> Self {
         let message = Self::new(received.topic(), received.body().clone()).with_flag(received.flag());
-        message.with_stored_properties(received.properties())
+        // With this record, a group that is moved later would take the new message for one it has consumed.
+        let inherited = received.properties().filter(|(name, _)| *name != properties::ORIGINAL_POSITION);
+        message.with_stored_properties(inherited)
     }
 }
 

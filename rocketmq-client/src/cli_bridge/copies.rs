@@ -4,7 +4,7 @@ use crate::{
     client::Client,
     message::{
         Message,
-        properties::{ORIGIN_MESSAGE_ID, RETRY_TOPIC, TRANSFER_FLAG},
+        properties::{ORIGIN_MESSAGE_ID, ORIGINAL_POSITION, RETRY_TOPIC, TRANSFER_FLAG},
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         validate,
     },
@@ -13,7 +13,7 @@ use crate::{
 /// The property in which a copy records the id of its original. A copy of a copy keeps it.
 pub const ORIGINAL_ID: &str = "ORIGINAL_MSG_ID";
 /// The property in which a copy records where its original is stored. A copy of a copy replaces it.
-pub const ORIGIN: &str = "ORIGINAL_POSITION";
+pub const ORIGIN: &str = ORIGINAL_POSITION;
 
 /// Completes a `copy` that was made with [`Message::with_stored_properties`], from the `id` and the `stored`
 /// properties of its original.
@@ -35,15 +35,12 @@ pub fn complete<'p>(copy: &mut Message, id: &str, stored: impl IntoIterator<Item
     }
 }
 
-/// Sets the property [`ORIGIN`] of a `copy`. If there is no room, it only voids the value that the copy has
-/// inherited.
+/// Sets the property [`ORIGIN`] of a `copy`, if there is room.
 pub fn set_origin(copy: &mut Message, origin: String) {
     if copy.properties_bound() + origin.len() <= MAX_WITH_ID
         && validate::property_text(ORIGIN, &origin).is_ok()
     {
         copy.put_property(ORIGIN.into(), origin);
-    } else if copy.property(ORIGIN).is_some() {
-        copy.put_property(ORIGIN.into(), "-".into());
     }
 }
 

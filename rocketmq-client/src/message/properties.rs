@@ -45,6 +45,8 @@ pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, STAR
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The sharding key property of Apache's Go client. Brokers ignore it.
 pub(crate) const GO_SHARDING_KEY: &str = "SHARDING_KEY";
+/// The property in which `rmq copy` records where the original of a copy is stored.
+pub(crate) const ORIGINAL_POSITION: &str = "ORIGINAL_POSITION";
 /// Marks a message that is moved from another cluster. Since 5.3.2, a proxy accepts it for any type of topic.
 pub(crate) const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
 /// The property that marks the half message of a transaction.

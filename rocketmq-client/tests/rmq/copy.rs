@@ -458,7 +458,7 @@ async fn a_copy_of_a_copy_replaces_its_record_and_full_properties_leave_it_out()
     let [_, small, full] = &clusters[2].stored("t")[..] else { panic!("three copies") };
     let record = &small.properties["ORIGINAL_POSITION"];
     assert!(record.starts_with("t,0,1,") && record.ends_with(",broker-0"), "{record}");
-    assert_eq!(full.properties["ORIGINAL_POSITION"], "-");
+    assert!(!full.properties.contains_key("ORIGINAL_POSITION"));
 }
 
 #[tokio::test]

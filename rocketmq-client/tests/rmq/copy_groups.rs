@@ -154,6 +154,27 @@ async fn a_group_stops_at_a_copy_from_another_cluster_with_the_same_names() {
 }
 
 #[tokio::test]
+async fn a_copy_that_a_service_forwards_is_a_new_message() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    fill(&source, "t", &[1]).await;
+    commit(&source, "audit", "t", &[1]).await;
+    let line = move_line(&source, &target);
+    assert_eq!(rmq(&line).await.code, Some(0));
+    let service = client(&target);
+    let copy = service.pull_consumer("billing", "t").build().unwrap().receive().await.unwrap();
+    service
+        .producer("billing")
+        .timeout(PATIENCE)
+        .build()
+        .unwrap()
+        .send(Message::from(copy.message()))
+        .await
+        .unwrap();
+    assert_eq!(rmq(&format!("{line} --groups audit")).await.code, Some(0));
+    assert_eq!(committed(&target, "audit", "t").await, [1]);
+}
+
+#[tokio::test]
 async fn no_group_moves_to_a_target_that_lacks_its_backlog() {
     let (source, rehearsal) = (one_queue().await, one_queue().await);
     let target = EmbeddedBroker::start().await.unwrap();
