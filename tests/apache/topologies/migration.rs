@@ -1,11 +1,18 @@
-//! The guide "Move to another cluster", from 4.9.7 to 5.5.1, while `rmq copy` and each broker are killed.
+//! The guide "Move to another cluster", from 4.9.7 to 5.5.1, with other broker names.
+//!
+//! `orders` gets another number of queues, and is written throughout. `payments` is from Java's selector,
+//! which stores no key, and `refunds` from ours. Both keep their number of queues.
+
+mod groups;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use rocketmq_client::{Client, CompressionFormat, Delay, Message, MessageFilter, MessageQueue, SendOptions};
+use rocketmq_client::{
+    Client, CompressionFormat, Delay, Message, MessageFilter, MessageQueue, ReceivedMessage, SendOptions,
+};
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Dumped, Member, run_java};
 use tokio::{
     process::{Child, Command},
@@ -13,81 +20,153 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use self::groups::{GROUPS, stored};
 use crate::support::{
     rmq::{self, words},
     setup::{BUDGET, RESTART, client, producer, start, started},
 };
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kills {
+    None,
+    CopyAndEachBroker,
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_moves_from_version_four_to_five_in_order_although_the_copy_and_each_broker_are_killed() {
+async fn topics_and_groups_move_from_version_four_to_five_without_a_miss_or_a_repeat() {
+    follow_the_guide(Kills::None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_group_misses_a_message_although_the_copy_and_each_broker_are_killed() {
+    follow_the_guide(Kills::CopyAndEachBroker).await;
+}
+
+async fn follow_the_guide(kills: Kills) {
     let cluster = |version: &str, names: [&str; 2]| {
-        let brokers = names.map(BrokerSpec::new).into();
-        start(ClusterSpec { version: version.to_owned(), brokers, ..ClusterSpec::default() })
+        let brokers = names.map(|name| BrokerSpec::new(name).with("autoCreateSubscriptionGroup", "false"));
+        start(ClusterSpec { version: version.to_owned(), brokers: brokers.into(), ..ClusterSpec::default() })
     };
     let mut old = cluster("4.9.7", ["old-a", "old-b"]);
     let mut new = cluster("5.5.1", ["new-x", "new-y"]);
     let (at_old, at_new) = (old.namesrv(), new.namesrv());
-    old.create_topic(TOPIC, 4).expect("running brokers");
+    for topic in TOPICS {
+        old.create_topic(topic, 4).expect("running brokers");
+    }
+    new.create_topic(TOPIC, 3).expect("running brokers");
     store_old_messages(&old).await;
+    groups::start_at_source(&old).await;
+    store_in_order(&old, "4").await;
     let (stop_writers, is_stopped) = watch::channel(false);
     let writers = tokio::spawn(write(client(&old), is_stopped));
 
-    // Take stock, and create.
-    for (line, part) in [("cluster", "old-b"), ("topic list", TOPIC), ("route -t orders", "old-b")] {
+    // Take stock.
+    for (line, part) in [("cluster", "old-b"), ("topic list", TOPIC), ("group list --lag", "billing")] {
         assert!(succeed(&format!("{line} -n {at_old}")).await.contains(part), "{line}");
     }
-    succeed(&format!("group list -n {at_old}")).await;
-    succeed(&format!("topic create -n {at_new} -t {TOPIC} --queues 3")).await;
-    succeed(&format!("group create -n {at_new} -g billing")).await;
-    new.wait_for_route(TOPIC, |_| true).expect("running brokers");
+    assert!(succeed(&format!("cluster -n {at_new}")).await.contains("new-y"));
+    let copy = format!(
+        "copy -n {at_old} --brokers old-a,old-b -t {} -g mover --to-namesrv {at_new} --to-brokers new-x,new-y --create",
+        TOPICS.join(" -t ")
+    );
 
     // Copy.
-    let copy = format!("copy -n {at_old} -t {TOPIC} -g mover --to-namesrv {at_new}");
     let target = client(&new);
     let mut following = follow(&copy);
     wait_for_copies(&target, &mut following).await;
-    following.kill().await.expect("it runs");
-    let mut following = follow(&copy);
-    for cluster in [&mut old, &mut new] {
-        for broker in [0, 1].map(Member::Broker) {
-            wait_for_copies(&target, &mut following).await;
-            cluster.kill(broker).expect("a running process");
-            cluster.restart(broker).unwrap_or_else(|error| panic!("{error}"));
-            cluster.wait_for_index().expect("running brokers");
-        }
+    if kills == Kills::CopyAndEachBroker {
+        following = kill_all(following, &copy, [&mut old, &mut new]).await;
     }
-    wait_for_copies(&target, &mut following).await;
 
-    // Stop the writers. The last one leaves a delayed message.
+    // Stop the writers, and then the groups. The last writer leaves a delayed message.
     stop_writers.send_replace(true);
     writers.await.expect("no panic");
     let delayed = Message::new(TOPIC, "delayed").with_delay(Delay::Level(3));
     let delayed = started(producer(at_old)).await.send(delayed).await.expect("a running broker");
-    succeed(&format!("topic create -n {at_old} -t {TOPIC} --update --permission read")).await;
-
-    // Check what waits.
+    for topic in TOPICS {
+        succeed(&format!("topic create -n {at_old} -t {topic} --update --permission read")).await;
+    }
     old.wait_for_index().expect("running brokers");
-    let delivered = async {
-        let doctor = format!("doctor -n {at_old} -t {TOPIC} --timeout 60s");
-        while words(&doctor).await.1.matches(" 0 delayed messages wait").count() < 2 {
+    groups::stop_at_source(&old).await;
+
+    // Move the groups.
+    interrupt(following).await;
+    let move_groups = format!("{copy} --groups {}", GROUPS.map(|(group, _)| group).join(","));
+    assert!(!succeed(&move_groups).await.contains("already set"));
+    assert!(succeed(&move_groups).await.contains("already set"));
+    let (code, text) = words(&format!("{copy} --groups mover-typo --timeout 60s")).await;
+    assert!(code == Some(1) && text.contains("offsets in none"), "{text}");
+
+    // Copy what was delayed, and start the services.
+    let mut following = follow(&copy);
+    let is_copied = async {
+        let is_delayed = |it: &ReceivedMessage| it.property("ORIGINAL_MSG_ID") == Some(delayed.message_id());
+        while !stored(&new, TOPIC).await.iter().any(is_delayed) {
             sleep(Duration::from_secs(2)).await;
         }
     };
-    timeout(RESTART, delivered).await.expect("the message is due");
+    timeout(RESTART, is_copied).await.expect("the message is due");
+    // If the message was due before this run, the run may not handle an interrupt yet.
+    following.kill().await.expect("it runs");
+    let exact: &[_] = if kills == Kills::None { &TOPICS[1..] } else { &[] };
+    groups::check_at_target(&old, &new, exact).await;
+    check_selectors(&new).await;
+    let [originals, copies] = [&old, &new].map(|cluster| {
+        cluster.create_group("dump").and_then(|()| cluster.dump(TOPIC)).expect("running brokers")
+    });
+    compare(&originals, &copies);
     move_a_dead_letter(&old, &new).await;
+}
 
-    // Cut over.
+/// Kills the copy, and then each broker in turn. The next run starts while the first of them is down.
+async fn kill_all(mut killed: Child, copy: &str, clusters: [&mut Cluster; 2]) -> Child {
+    let target = client(clusters[1]);
+    killed.kill().await.expect("it runs");
+    let mut following = None;
+    for cluster in clusters {
+        for broker in [0, 1].map(Member::Broker) {
+            cluster.kill(broker).expect("a running process");
+            let following = following.get_or_insert_with(|| follow(copy));
+            cluster.restart(broker).unwrap_or_else(|error| panic!("{error}"));
+            cluster.wait_for_index().expect("running brokers");
+            wait_for_copies(&target, following).await;
+        }
+    }
+    following.expect("there are brokers")
+}
+
+/// Checks that the producers choose the queues that have the copies of their orders.
+async fn check_selectors(new: &Cluster) {
+    store_in_order(new, "1").await;
+    new.wait_for_index().expect("running brokers");
+    for topic in &TOPICS[1..] {
+        let mut queues = BTreeMap::new();
+        for message in stored(new, topic).await {
+            let order = message.body().split(|byte| *byte == b' ').next().map(<[u8]>::to_vec);
+            assert_eq!(queues.entry(order).or_insert_with(|| message.queue().clone()), message.queue());
+        }
+        assert_eq!(queues.len(), 50);
+    }
+}
+
+async fn interrupt(mut following: Child) {
     let id = following.id().expect("the copy still runs").to_string();
     assert!(Command::new("kill").args(["-INT", &id]).status().await.expect("kill starts").success());
     let ended = timeout(RESTART, following.wait()).await.expect("in time").expect("a child");
     assert_eq!(ended.code(), Some(0));
-    succeed(&copy).await;
-    assert!(succeed(&copy).await.starts_with("read 0 messages"));
+}
 
-    let [originals, copies] = [&old, &new].map(|cluster| cluster.dump(TOPIC).expect("running brokers"));
-    assert!(originals.iter().any(|original| original.msg_id == delayed.message_id()));
-    compare(&originals, &copies);
-    succeed(&format!("group reset -n {at_new} -g billing -t {TOPIC} --to latest --yes")).await;
+/// Stores `count` events of each of 50 orders in `payments` and in `refunds`.
+async fn store_in_order(cluster: &Cluster, count: &str) {
+    run_java("5.5.0", "ProduceInOrder", &[&cluster.namesrv().to_string(), "payments", "50", count])
+        .unwrap_or_else(|error| panic!("{error}"));
+    let producer = started(producer(cluster.namesrv())).await;
+    for order in 0..50 {
+        let event =
+            Message::new("refunds", format!("{order} refunded")).with_sharding_key(format!("key-{order}"));
+        let events = vec![event.expect("a valid key"); count.parse().expect("a number")];
+        producer.send_batch(&events, SendOptions::default()).await.expect("a running broker");
+    }
 }
 
 /// A dead letter of the old cluster is resent at the new one, and arrives as a message of its topic.
@@ -112,11 +191,10 @@ async fn move_a_dead_letter(old: &Cluster, new: &Cluster) {
     old.wait_for_index().expect("running brokers");
 
     assert!(succeed(&format!("group describe -n {at_old} -g billing")).await.contains("dead letter"));
-    succeed(&format!("topic create -n {at_new} -t %DLQ%billing --queues 1")).await;
-    new.wait_for_route("%DLQ%billing", |_| true).expect("running brokers");
-    let copy = format!("copy -n {at_old} --to-namesrv {at_new}");
-    assert!(succeed(&format!("{copy} -t %DLQ%billing -g dlq-mover")).await.starts_with("read 1 message"));
+    let copy = format!("copy -n {at_old} --to-namesrv {at_new} --create");
+    assert!(succeed(&format!("{copy} -t %DLQ%billing -g mover")).await.starts_with("read 1 message"));
     assert!(succeed(&format!("{copy} -t bills -g billing")).await.starts_with("read 0 messages"));
+    succeed(&format!("group reset -n {at_new} -g billing -t bills --to earliest --yes")).await;
     new.wait_for_index().expect("running brokers");
     let service = member(&client(new));
     service.start().await.expect("running brokers");
@@ -139,10 +217,9 @@ fn follow(copy: &str) -> Child {
     command.spawn().expect("rmq is built")
 }
 
-/// Stores orders with Java's selector, which stores no key, and a body that expands beyond 4 MiB.
+/// Stores orders, and a body that expands beyond 4 MiB.
 async fn store_old_messages(cluster: &Cluster) {
-    run_java("5.5.0", "ProduceInOrder", &[&cluster.namesrv().to_string(), TOPIC, "50", "10"])
-        .unwrap_or_else(|error| panic!("{error}"));
+    store_in_order(cluster, "10").await;
     let settings = producer(cluster.namesrv()).max_message_size(8 << 20).compression(CompressionFormat::Zlib);
     started(settings).await.send(Message::new(TOPIC, vec![b'x'; 6 << 20])).await.expect("a running broker");
 }
@@ -223,3 +300,4 @@ fn compare(originals: &[Dumped], copies: &[Dumped]) {
 }
 
 const TOPIC: &str = "orders";
+const TOPICS: [&str; 3] = [TOPIC, "payments", "refunds"];

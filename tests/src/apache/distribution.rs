@@ -129,6 +129,7 @@ fn programs(version: &str) -> impl Iterator<Item = &'static str> {
     let every_version = ["Dump", "Launch"].as_slice();
     let both = ["Allocations", "Clients", "MqAdmin", "PushConsumers", "RequestReply", "Requests"].as_slice();
     let newest = [
+        "Drain",
         "GroupMember",
         "GroupMembers",
         "Namespaced",
