@@ -21,6 +21,17 @@ async fn lines_for_one_queue_are_stored_in_order_although_the_broker_is_busy_onc
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_run_that_gives_up_the_order_does_not_use_up_its_input_in_a_short_outage() {
+    let broker = EmbeddedBroker::builder().brokers(2).topic("t", 1).start().await.unwrap();
+    let unreplicated = "code=310,times=8,answer=11".parse().unwrap();
+    broker.set_faults(FaultSite::EveryBroker, [unreplicated]).unwrap();
+    let flags = "--count 200 --sharding-key k --concurrency 2 --timeout 1s";
+    let ended = rmq(&format!("produce -n {} -t t {flags}", broker.namesrv())).await;
+    assert!(broker.stored("t").len() >= 100, "{ended:?}");
+}
+
+#[tokio::test]
 async fn a_failed_batch_is_reported_and_nothing_follows_it() {
     for target in ["--sharding-key k", "--queue broker-0:1"] {
         let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();

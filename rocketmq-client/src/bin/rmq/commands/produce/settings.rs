@@ -119,6 +119,11 @@ impl ProduceSettings {
         };
         builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))
     }
+
+    /// Whether the user has asked that sends do not wait for a broker in an outage.
+    pub(super) fn fails_early(&self) -> bool {
+        self.when_unreachable == WhenUnreachable::Fail || self.attempts == Some(1)
+    }
 }
 
 /// Whether the input can have an order, and no option gives it up.
