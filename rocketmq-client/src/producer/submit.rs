@@ -38,7 +38,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        brokers::send_window::HEADER_BYTES,
+        brokers::{latency::BrokerLatency, send_window::HEADER_BYTES},
         routes::{HeldBroker, PublishRoute, StaleRoute},
     },
     message::{Message, queue::MessageQueue},
@@ -116,7 +116,8 @@ impl Producer {
     /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
     /// producer was shut down. It also fails at once if the broker of its key has been
     /// [absent](SendErrorKind::BrokerAbsent) or has [lacked durability](SendErrorKind::AwaitingDurability)
-    /// for longer than `timeout`. About once a second, one message is still accepted to probe the durability.
+    /// for longer than `timeout`. About once a second, one message is still accepted to probe the durability,
+    /// and the next ones wait up to 100 ms for its outcome.
     ///
     /// The message is then not submitted, and **its key is not paused**. To keep the order, submit no later
     /// message of that key before this one. [`SendError::message`] returns the message, as it does when the
@@ -231,6 +232,8 @@ enum Wait {
     StalledPermit,
     /// The lookup that shows whether its broker is still absent.
     Lookup,
+    /// The probe that shows whether this broker still lacks durability.
+    Probe(Arc<BrokerLatency>),
     /// Memory, its route, or its key's earlier messages in another queue.
     Other,
 }
@@ -240,7 +243,8 @@ enum Acceptance {
     Normal,
     /// It is accepted, but may not use the capacity of healthy brokers.
     Stalled,
-    AfterLookup,
+    /// It is decided after this wait.
+    After(Wait),
     /// It would only fail and pause its key.
     Refuse(SendErrorKind),
 }
@@ -291,6 +295,11 @@ impl<'p> Submission<'p> {
                     places = WaitPlaces::default();
                     let stale = StaleRoute { topic: message.shared_topic(), route: &route, queue: None };
                     producer.client.routes.settled(stale).await;
+                    continue;
+                }
+                Wait::Probe(latency) => {
+                    places = WaitPlaces::default();
+                    latency.durability.probed(Instant::now()).await;
                     continue;
                 }
                 Wait::Window(window) => {
@@ -364,7 +373,7 @@ impl<'p> Submission<'p> {
         {
             Acceptance::Normal => false,
             Acceptance::Stalled => true,
-            Acceptance::AfterLookup => return Err(Box::new((message, Wait::Lookup))),
+            Acceptance::After(wait) => return Err(Box::new((message, wait))),
             Acceptance::Refuse(kind) => return Ok(Err(self.refuse(message, Stage::Route, kind))),
         };
         let mut entry =
@@ -415,29 +424,27 @@ impl<'p> Submission<'p> {
         }
         let on_outage = on_outage(settings.when_unreachable, settings.attempts);
         if !route.is_held(queue) {
-            return self
-                .durability_refusal(route, queue, on_outage, now)
-                .map_or(Acceptance::Stalled, Acceptance::Refuse);
+            return self.without_durability(route, queue, on_outage, now).unwrap_or(Acceptance::Stalled);
         }
         match client.routes.held_broker(queue, on_outage.patience(settings.timeout), now) {
             HeldBroker::Running(earlier) => self.acceptance(&earlier, queue, now),
             HeldBroker::Awaited(_) => Acceptance::Stalled,
-            HeldBroker::Doubtful => Acceptance::AfterLookup,
+            HeldBroker::Doubtful => Acceptance::After(Wait::Lookup),
             HeldBroker::Overdue => {
                 Acceptance::Refuse(SendErrorKind::BrokerAbsent { broker: queue.shared_broker().clone() })
             }
         }
     }
 
-    /// The error with which a message for `queue` would fail without a request, for lack of durability.
+    /// What becomes of a message for `queue` that would fail without a request, for lack of durability.
     #[cold]
-    fn durability_refusal(
+    fn without_durability(
         &self,
         route: &PublishRoute,
         queue: &MessageQueue,
         on_outage: OnOutage,
         now: Instant,
-    ) -> Option<SendErrorKind> {
+    ) -> Option<Acceptance> {
         let ProducerState { settings, client, batcher, .. } = &**self.producer;
         let index = route.position(queue).filter(|_| !settings.accepts_not_durable)?;
         let latency = &route.latencies(client.brokers.send_latencies())[index];
@@ -448,9 +455,20 @@ impl<'p> Submission<'p> {
             }
             Some(_) => outage?,
             // A probe is due, and takes only one message.
-            None => outage.filter(|_| batcher.has_batch_at_broker_of(queue))?,
+            None if outage.is_some() && !batcher.has_batch_at_broker_of(queue) => {
+                latency.durability.expect_probe(now);
+                return None;
+            }
+            None => outage?,
         };
-        Some(SendErrorKind::AwaitingDurability { broker: latency.broker.name.clone(), status })
+        Some(if latency.durability.probe_grace(now).is_zero() {
+            Acceptance::Refuse(SendErrorKind::AwaitingDurability {
+                broker: latency.broker.name.clone(),
+                status,
+            })
+        } else {
+            Acceptance::After(Wait::Probe(Arc::clone(latency)))
+        })
     }
 
     #[cold]

@@ -95,12 +95,7 @@ async fn a_probe_is_one_message_and_the_others_follow_it_in_order() {
 
         status.store(0, Relaxed);
         sleep(SECOND).await;
-        // During a known outage, `submit` refuses messages with keys until their probe has succeeded.
-        let events = events();
-        let (probe, others) = events.split_at(usize::from(way == "submit with keys"));
-        for list in [probe, others].into_iter().filter(|list| !list.is_empty()) {
-            assert!(send_list(&producer, way, list).await.iter().all(Result::is_ok), "{way}");
-        }
+        assert!(send_list(&producer, way, &events()).await.iter().all(Result::is_ok), "{way}");
         let rest = Vec::from_iter((1..50).map(|number| number.to_string())).join(" ");
         assert_eq!(requests(&broker)[sent.len()..], ["0", &rest], "{way}");
     }
@@ -295,6 +290,20 @@ async fn a_loop_does_not_use_up_its_input_while_no_broker_of_the_topic_works() {
         }
         assert_eq!(failed, 12);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_is_known_to_be_down_is_no_reason_to_fail_early() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.peer("a:1", |_, number| Reply::Stored(MS, if number < 12 { 11 } else { 0 }));
+    let producer = network.producer().build().unwrap();
+    producer.send(keyed("1")).await.unwrap_err();
+    let mut failed = 0;
+    for _ in 0..1_000 {
+        failed += usize::from(producer.send(keyed("0")).await.is_err());
+    }
+    assert_eq!(failed, 12);
 }
 
 #[tokio::test(start_paused = true)]

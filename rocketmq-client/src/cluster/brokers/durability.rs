@@ -91,12 +91,25 @@ impl Durability {
         (is_recent && latest_failure - first_failure > timeout).then_some(status)
     }
 
-    /// How much longer the probe in flight is worth waiting for during an [`outage`](Self::outage). Zero if
-    /// there is none.
+    /// How much longer the probe that is in flight or [expected](Self::expect_probe) is worth waiting for
+    /// during an [`outage`](Self::outage). Zero if there is none.
     pub(crate) fn probe_grace(&self, now: Instant) -> Duration {
         let fault = self.fault.lock();
-        let probing = fault.as_ref().filter(|fault| fault.next_probe.is_none());
+        let probing = fault.as_ref().filter(|fault| fault.next_probe.is_none_or(|at| at <= fault.probed_at));
         probing.map_or(Duration::ZERO, |fault| fault.probed_at + PROBE_GRACE - now)
+    }
+
+    /// Records that another task is about to send the probe that is due.
+    pub(crate) fn expect_probe(&self, now: Instant) {
+        if let Some(fault) = self.fault.lock().as_mut().filter(|fault| fault.is_probe_due(now)) {
+            fault.probed_at = now;
+        }
+    }
+
+    /// Waits for the end of a probe, and at most for its [grace](Self::probe_grace). Cancel safe.
+    pub(crate) async fn probed(&self, now: Instant) {
+        let changed = self.changed.notified();
+        until(Some(now + self.probe_grace(now)), changed).await;
     }
 
     /// Records that a route lists this number of the broker's `nodes`, which are its master and its replicas.

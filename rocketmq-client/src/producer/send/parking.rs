@@ -68,9 +68,8 @@ impl<'s> Parking<'_, 's> {
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
             && let Some(status) = latency.durability.obstacle(self.history.now())
         {
-            let has_bystanders = || self.routing.latencies().iter().any(|it| !it.durability.is_lacking());
             let patience = match latency.durability.outage(timeout, self.history.now()) {
-                Some(_) if self.routing.is_bound() && has_bystanders() => {
+                Some(_) if self.routing.is_bound() && self.has_working_broker() => {
                     latency.durability.probe_grace(self.history.now())
                 }
                 _ => Duration::MAX,
@@ -97,6 +96,15 @@ impl<'s> Parking<'_, 's> {
         }
         self.history.enter(Stage::Route);
         self.unpark().await
+    }
+
+    fn has_working_broker(&self) -> bool {
+        let (route, now) = (self.routing.route(), self.history.now());
+        let mut brokers = route.brokers().iter().zip(self.routing.latencies());
+        brokers.any(|(broker, latency)| {
+            !latency.durability.is_lacking()
+                && !self.spec.producer.client.brokers.is_stalled(route, &broker.queue(0), now)
+        })
     }
 
     /// Prepares the wait, and returns the room for the bytes that stay retained. `None` if there is no room.
