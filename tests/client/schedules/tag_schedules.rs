@@ -95,7 +95,7 @@ struct Member {
     since: Instant,
 }
 
-/// A message that is neither delivered nor committed.
+/// A message that is not committed. Once delivered, it is kept only if the versions differ about it.
 struct Pending {
     queue: MessageQueue,
     offset: usize,
@@ -224,8 +224,12 @@ impl Group {
         self.pending.retain(|record, message| {
             let Pending { queue, offset, tag, stored, due } = message;
             let is_passed = brokers.queue(queue).committed > Some(*offset);
+            let is_disputed = ["B", "C"].contains(tag);
             if deliveries.contains_key(record) {
-                return false;
+                // A member that has frozen before its commit leaves the message to the next owner.
+                let is_left = is_disputed && !is_passed;
+                disputed.extend((is_left && self.frozen.is_some()).then(|| queue.clone()));
+                return is_left;
             }
             let wants = |member: &Member| member.tags.contains(tag) && member.since + NOTICE <= *stored;
             if is_passed && (*tag == "A" || self.members.iter().any(wants)) {
@@ -237,7 +241,7 @@ impl Group {
                 self.violations.push(format!("offset {offset} of {queue} is held up"));
                 return false;
             }
-            if ["B", "C"].contains(tag) {
+            if is_disputed {
                 disputed.push(queue.clone());
             }
             !is_passed
