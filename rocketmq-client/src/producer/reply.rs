@@ -1,6 +1,6 @@
 //! Replies to received requests.
 
-use std::{fmt, num::NonZeroU32, time::Duration};
+use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::RequestDeadline;
@@ -75,8 +75,8 @@ impl Producer {
     /// it. Success therefore means that the reply arrived, but not that the requester was still waiting. By
     /// default the broker also stores the reply, in [`SendReceipt::queue`].
     ///
-    /// A requester that is not connected gets up to 300 ms to reconnect. If the request has already expired,
-    /// the reply has only one attempt.
+    /// A requester that is not connected gets up to 300 ms to reconnect, unless the request has already
+    /// expired by this host's clock.
     ///
     /// The producer can belong to any group. Replying does not acknowledge the request.
     ///
@@ -137,9 +137,7 @@ async fn reply(
     options: ReplyOptions,
 ) -> Result<SendReceipt, SendError> {
     let ReplyOptions { deadline, properties } = options;
-    // Retries would only delay the replies to other requests. One attempt remains, as the clocks may differ.
-    let attempts = has_expired(request).then_some(NonZeroU32::MIN);
-    let options = SendOptions { deadline, attempts, ..SendOptions::default() };
+    let options = SendOptions { deadline, ..SendOptions::default() };
     let mut message = match reply_message(request, body.clone(), properties) {
         Ok(message) => message,
         Err(error) => {
@@ -150,8 +148,8 @@ async fn reply(
     let observed = ObservedSend::prepared(producer, &mut message);
     // Try the broker that stored the request first, since the requester is connected to it.
     let first_broker = Some(request.queue().shared_broker().clone());
-    let spec =
-        SendSpec { kind: MessageKind::Reply, first_broker, ..SendSpec::new(producer, message, options) };
+    let kind = MessageKind::Reply { is_late: has_expired(request) };
+    let spec = SendSpec { kind, first_broker, ..SendSpec::new(producer, message, options) };
     observed.confirmed(&spec, &mut History::new(&spec)).await
 }
 

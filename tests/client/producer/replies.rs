@@ -18,6 +18,15 @@ const LONG: u64 = u64::MAX / 2;
 
 /// Receives a request that lives for `ttl` ms. Its requester connects `absence` after that.
 async fn request(ttl: u64, absence: Duration) -> (ReceivedMessage, Producer, [Scripted; 2]) {
+    refused_request(ttl, absence, answer(1, "push reply message fail, channel of <a> not found.")).await
+}
+
+/// The same, but replies get this `refusal` meanwhile.
+async fn refused_request(
+    ttl: u64,
+    absence: Duration,
+    refusal: Reply,
+) -> (ReceivedMessage, Producer, [Scripted; 2]) {
     let properties =
         [("REPLY_TO_CLIENT", "a"), ("CORRELATION_ID", "1"), ("CLUSTER", "east"), ("TTL", &*ttl.to_string())]
             .map(|(name, value)| format!("{name}\u{1}{value}\u{2}"));
@@ -29,9 +38,7 @@ async fn request(ttl: u64, absence: Duration) -> (ReceivedMessage, Producer, [Sc
         COMMITTED => Reply::Offset(Duration::ZERO, 0),
         PULL if number(request, "queueOffset") == 0 => stored,
         PULL => pull(request, 0, 1),
-        REPLY if Instant::now() < connects_at => {
-            answer(1, "push reply message fail, channel of <a> not found.")
-        }
+        REPLY if Instant::now() < connects_at => refusal,
         _ => STORED,
     });
     let client = network.client();
@@ -58,7 +65,8 @@ async fn a_requester_that_reconnects_gets_its_reply() {
 
 /// The clock of this host may be ahead.
 #[tokio::test(start_paused = true)]
-async fn a_request_that_seems_expired_is_still_answered() {
-    let (request, producer, _) = request(1, Duration::ZERO).await;
+async fn a_request_that_seems_expired_is_still_answered_through_a_busy_broker() {
+    let (request, producer, _) =
+        refused_request(1, 500 * MS, answer(2, "[TIMEOUT_CLEAN_QUEUE]broker busy")).await;
     producer.reply(&request, "12 cents").await.unwrap();
 }

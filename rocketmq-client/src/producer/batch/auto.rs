@@ -110,7 +110,8 @@ impl JoinedSend<'_> {
             let (spec, mut history) = waited(self.producer, &entry, Attempts::default());
             let sent = boxed(async move {
                 history.enter(Stage::Route);
-                confirmed(&spec, &mut history).await
+                let sent = confirmed(&spec, &mut history).await;
+                sent.inspect(|receipt| spec.producer.keyless.record(&spec.message, receipt.queue()))
             });
             Some(sent.await)
         })

@@ -129,9 +129,7 @@ pub(super) async fn request(
     let result = history.finish(spec, result);
     let division = retries.take_division();
     match (&result, spec.kind) {
-        (Ok(receipt), MessageKind::Single) if is_keyless(&spec.message) => {
-            producer.keyless.record(receipt.queue());
-        }
+        (Ok(receipt), MessageKind::Single) => producer.keyless.record(&spec.message, receipt.queue()),
         (Err(error), MessageKind::Batch) => {
             if let Some(bytes) = error.smaller_batch() {
                 producer.batcher.size_limit.lower(bytes, producer.member.group());

@@ -22,14 +22,14 @@ use tracing::{Instrument, Span};
 use super::sending::{BatchSender, Sending};
 use crate::{
     producer::{
-        outcome::error::SendError,
+        outcome::{error::SendError, error_kind::SendErrorKind},
         policy::{
             division::{Division, DivisionCause},
             plan::{self, Alternative},
         },
         state::{
             ProducerState,
-            batch::{Batch, BatchEnd, Origin},
+            batch::{Batch, BatchEnd, BatchEntry, Origin},
             batcher::MAX_PERMIT_WAIT,
             in_flight::BatchPermit,
             keyless::is_keyless,
@@ -140,18 +140,24 @@ impl BatchTask {
         end.result = head_end.result.clone().map_err(SendError::into_batch);
         head.deliver_outcome(head_end);
         let now = Instant::now();
+        let has_time = |entry: &BatchEntry| entry.deadline.remaining(now) > plan::MIN_REMAINING;
         match &end.result {
             // The rest follows its head, since the picked broker may store nothing at all.
             Ok(receipt) => rest.first_queue = Some(receipt.queue().clone()),
             Err(_) if end.is_rejected() => return self.separate(rest, end),
-            // The error is not true of the rest.
+            // Only the head's error says where the time of the expired messages went.
+            Err(_) if end.may_be_stored() && cause == DivisionCause::Keyless => {
+                rest.fail_except(&mut end, has_time)
+            }
+            // A probe's error is not true of the rest.
             Err(_) if end.may_be_stored() => {}
             // The whole batch would have failed in the same way, except for messages that outlive the head.
             Err(_) => rest.fail_except(&mut end, |entry| {
-                deadline.remaining(now) <= plan::MIN_REMAINING
-                    && entry.deadline.remaining(now) > plan::MIN_REMAINING
+                deadline.remaining(now) <= plan::MIN_REMAINING && has_time(entry)
             }),
         }
+        let expired = rest.entries.extract_if(.., |entry| !has_time(entry)).collect();
+        self.sender().fail_unsent(expired, &SendErrorKind::DeadlineExpired);
         if rest.entries.is_empty() { Vec::new() } else { vec![rest] }
     }
 

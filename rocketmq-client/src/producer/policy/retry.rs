@@ -197,7 +197,13 @@ pub(crate) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
 /// back the requester of a reply.
 pub(crate) fn is_misdirected(failure: &SendErrorKind) -> bool {
     matches!(failure, SendErrorKind::Answer { code, remark }
-        if StatusClass::of(*code, remark) == StatusClass::Misdirected && !remark.contains(NO_REQUESTER))
+        if StatusClass::of(*code, remark) == StatusClass::Misdirected)
+        && !lacks_requester(failure)
+}
+
+/// Whether a broker has responded to a reply that its requester is not connected.
+pub(crate) fn lacks_requester(failure: &SendErrorKind) -> bool {
+    matches!(failure, SendErrorKind::Answer { remark, .. } if remark.contains(NO_REQUESTER))
 }
 
 /// The backoff before a broker is retried.

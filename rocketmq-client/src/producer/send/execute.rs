@@ -177,7 +177,8 @@ impl<'s> Execution<'s> {
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
-            if let Some(cause) = spec.division_cause(latency, rival.is_some(), history.now()) {
+            let is_retry = rival.is_some() || !history.attempts().is_empty();
+            if let Some(cause) = spec.division_cause(latency, is_retry, history.now()) {
                 // A batch that is in flight cannot be divided, so it is not hedged to this broker.
                 if rival.is_none() {
                     let queue = routing.route().brokers()[pick.index].queue(pick.queue_id);
@@ -307,7 +308,7 @@ impl<'s> Execution<'s> {
         let decision = retries.decide(spec, &attempt.wait, &exchange, routing, payload, history.tick());
         let is_evidence = match decision {
             // A reply's outcome also depends on the requester, so it says little about the broker's health.
-            _ if spec.kind == MessageKind::Reply => false,
+            _ if spec.kind.is_reply() => false,
             // A healthy broker that responds remains healthy.
             None => attempt.health != Health::Healthy,
             // The next request will show the state of the broker.

@@ -91,7 +91,7 @@ impl Payload {
         }
         // Java's replies do not carry this property.
         if let Some(encoded) = &mut properties
-            && spec.kind != MessageKind::Reply
+            && !spec.kind.is_reply()
         {
             encoded.push_str(WAIT_FOR_STORE);
         }

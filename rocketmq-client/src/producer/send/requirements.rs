@@ -32,7 +32,7 @@ pub(super) fn exist(spec: &SendSpec<'_>, payload: &Payload) -> bool {
 
 #[inline]
 fn needs_proxy_for_replies(spec: &SendSpec<'_>) -> bool {
-    matches!(spec.kind, MessageKind::Request | MessageKind::Reply) && is_proxied(spec)
+    matches!(spec.kind, MessageKind::Request | MessageKind::Reply { .. }) && is_proxied(spec)
 }
 
 fn is_proxied(spec: &SendSpec<'_>) -> bool {

@@ -39,7 +39,7 @@ use super::{
     history::History,
     payload::Payload,
     routing::{RouteAfterWait, Routing},
-    spec::SendSpec,
+    spec::{MessageKind, SendSpec},
     wait_queues::{until_in_time, wait_for_permit},
 };
 use crate::producer::{
@@ -160,6 +160,10 @@ impl Retries {
             if self.resend_with_adapted_key.try_use() {
                 decision = Decision::Resend;
             }
+        }
+        if spec.kind == (MessageKind::Reply { is_late: true }) && retry::lacks_requester(&failure.kind) {
+            // Waiting for it would only delay the replies to other requests.
+            decision = Decision::Stop;
         }
         self.budget.record_failure(decision);
         if let Decision::Next(retry_after) = decision {

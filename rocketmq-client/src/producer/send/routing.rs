@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     history::History,
     route_outage::{across_outage, on_outage},
-    spec::{MessageKind, SendSpec},
+    spec::SendSpec,
 };
 use crate::{
     address::broker::BrokerAddress,
@@ -259,7 +259,7 @@ impl<'s> Routing<'s> {
     #[inline]
     pub(super) fn latencies(&self) -> &[Arc<BrokerLatency>] {
         let brokers = &self.spec.producer.client.brokers;
-        let is_reply = self.spec.kind == MessageKind::Reply;
+        let is_reply = self.spec.kind.is_reply();
         self.route.latencies(if is_reply { brokers.reply_latencies() } else { brokers.send_latencies() })
     }
 

@@ -66,7 +66,16 @@ pub(crate) enum MessageKind {
     /// The sender waits for a reply to the message.
     Request,
     /// The broker forwards the message to the requester's client.
-    Reply,
+    Reply {
+        /// Whether the request has expired, so that a requester that is not connected is not waited for.
+        is_late: bool,
+    },
+}
+
+impl MessageKind {
+    pub(super) const fn is_reply(self) -> bool {
+        matches!(self, Self::Reply { .. })
+    }
 }
 
 /// Whether the caller can send the messages of a request in several, as `policy/division.rs` describes.
@@ -142,7 +151,7 @@ impl<'p> SendSpec<'p> {
     pub(super) fn division_cause(
         &self,
         latency: &BrokerLatency,
-        is_hedge: bool,
+        is_retry: bool,
         now: Instant,
     ) -> Option<DivisionCause> {
         if self.divisibility == Divisibility::Whole {
@@ -153,9 +162,9 @@ impl<'p> SendSpec<'p> {
             return latency.durability.obstacle(now).is_none().then_some(DivisionCause::Probe);
         }
         let (keyless, topic) = (&self.producer.keyless, self.message.topic());
-        // A hedge, or the rest that follows a head, has spent a request's time and may not have enough for two
-        // more. It relies on the topic being of the same kind at all its brokers.
-        let is_accepted = || match is_hedge || self.first_broker.is_some() {
+        // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have enough
+        // for two more. It relies on the topic being of the same kind at all its brokers.
+        let is_accepted = || match is_retry || self.first_broker.is_some() {
             true => keyless.is_accepted_anywhere(topic),
             false => keyless.is_accepted(topic, &latency.broker.name),
         };
@@ -202,6 +211,6 @@ impl<'p> SendSpec<'p> {
 
     /// The request code.
     pub(super) fn code(&self) -> Code {
-        if self.kind == MessageKind::Reply { code::SEND_REPLY_MESSAGE_V2 } else { SendRequest::CODE }
+        if self.kind.is_reply() { code::SEND_REPLY_MESSAGE_V2 } else { SendRequest::CODE }
     }
 }

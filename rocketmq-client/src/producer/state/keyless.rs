@@ -27,9 +27,9 @@ impl KeylessTopics {
         self.0.lock().contains_key(topic)
     }
 
-    /// Records that a single message without keys was stored in `queue`.
-    pub(crate) fn record(&self, queue: &MessageQueue) {
-        if self.is_accepted(queue.topic(), queue.broker()) {
+    /// Records that `message` was sent alone, and stored in `queue`.
+    pub(crate) fn record(&self, message: &Message, queue: &MessageQueue) {
+        if !is_keyless(message) || self.is_accepted(queue.topic(), queue.broker()) {
             return;
         }
         let mut topics = self.0.lock();

@@ -83,8 +83,11 @@ pub(super) fn decode_properties(encoded: &str) -> HashMap<&str, &str> {
 fn record(queue: &MessageQueue, length: usize, properties: &str) -> Record {
     let sent = decode_properties(properties);
     let key = sent.get("__SHARDINGKEY").unwrap_or(&sent[MESSAGE]).to_string();
-    let of_request = ["CORRELATION_ID", "REPLY_TO_CLIENT", "TTL"].into_iter();
-    let kept = of_request.filter_map(|name| Some((name, *sent.get(name)?))).chain([("CLUSTER", CLUSTER)]);
+    let of_request = ["CORRELATION_ID", "REPLY_TO_CLIENT"].into_iter();
+    // A request does not expire, since a simulation replies to the same one throughout.
+    let ttl = sent.get("TTL").map(|_| ("TTL", "999999999999999"));
+    let kept =
+        of_request.filter_map(|name| Some((name, *sent.get(name)?))).chain(ttl).chain([("CLUSTER", CLUSTER)]);
     Record {
         tag: sent.get("TAGS").map(|tag| tag.to_string()),
         properties: kept.map(|(name, value)| format!("{name}\u{1}{value}\u{2}")).collect(),
