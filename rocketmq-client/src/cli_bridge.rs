@@ -55,8 +55,8 @@ impl<T> Mutex<T> {
     }
 }
 
-/// Makes the timeout of `offsets` restart for a broker whenever that returns an offset. A call may then use all
-/// of the client's limit.
+/// Makes the timeout of `offsets` restart for a broker whenever that returns an offset. A call may then use
+/// all of the client's limit.
 pub fn stepwise(mut offsets: Offsets) -> Offsets {
     offsets.limits.restarts = true;
     offsets.limits.concurrency = offsets.client.reads.max();

@@ -284,8 +284,8 @@ impl Offsets {
         self.run(OffsetOperation::Committed { group: group.into(), otherwise }, queues, |offset| offset).await
     }
 
-    /// Like [`committed`](Self::committed), for the checks of a consumer of `group`. It does not verify an old
-    /// broker's 0, so all requests are cheap, and more of them may be in flight.
+    /// Like [`committed`](Self::committed), for the checks of a consumer of `group`. It does not verify an
+    /// old broker's 0, so all requests are cheap, and more of them may be in flight.
     pub(crate) async fn reported(
         &self,
         group: &Arc<str>,

@@ -329,8 +329,8 @@ impl BrokerCaller {
     }
 
     /// Fills in `lag_time` for the queues that are `behind`, by topic. Brokers only report times for physical
-    /// write queues, and fail to in a `BatchCQ` topic with an empty queue. For the other queues, this reads the
-    /// next message.
+    /// write queues, and fail to in a `BatchCQ` topic with an empty queue. For the other queues, this reads
+    /// the next message.
     async fn add_lag_times(
         &self,
         group: &str,

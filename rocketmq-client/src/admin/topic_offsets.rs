@@ -65,8 +65,8 @@ impl BrokerCaller {
         Ok(self.ranges_and_times(topic, queues).await?.0)
     }
 
-    /// Like [`queue_ranges`](Self::queue_ranges). Also returns, by queue id, the store time of the last message
-    /// in milliseconds, where the broker has listed one.
+    /// Like [`queue_ranges`](Self::queue_ranges). Also returns, by queue id, the store time of the last
+    /// message in milliseconds, where the broker has listed one.
     pub(super) async fn ranges_and_times(
         &self,
         topic: &str,

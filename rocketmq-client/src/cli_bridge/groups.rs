@@ -76,8 +76,8 @@ pub const fn queue_reset(queue: MessageQueue, from: Option<i64>, to: i64) -> Que
     QueueReset { queue, from, to }
 }
 
-/// Stores the targets of `resets` as the offsets of `group`, which must be stopped. They replace a reset that is
-/// still pending. The queues of a topic have to be adjacent.
+/// Stores the targets of `resets` as the offsets of `group`, which must be stopped. They replace a reset that
+/// is still pending. The queues of a topic have to be adjacent.
 pub async fn overwrite_offsets(
     admin: &Admin,
     group: &str,
@@ -98,6 +98,6 @@ pub async fn overwrite_offsets(
     Ok(admin.fan_out(admin.targets(&brokers, deadline).await?, deadline, overwrite).await)
 }
 
-/// For a group's lag, a broker scans the offsets of all groups, and looks up a message in each queue. That takes
-/// one of its 16 admin threads, which also serve queue locks.
+/// For a group's lag, a broker scans the offsets of all groups, and looks up a message in each queue. That
+/// takes one of its 16 admin threads, which also serve queue locks.
 const MAX_LAG_READS: usize = 4;

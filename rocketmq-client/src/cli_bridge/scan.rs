@@ -55,8 +55,8 @@ pub fn scan<'a>(
     ))
 }
 
-/// Reads as the tools group, and lets the broker filter by `tag`. The page's `offsets` begin after any messages
-/// that are missing for another reason than the filter.
+/// Reads as the tools group, and lets the broker filter by `tag`. The page's `offsets` begin after any
+/// messages that are missing for another reason than the filter.
 async fn page_with_tag(
     broker: &BrokerCaller,
     queue: &MessageQueue,

@@ -1,8 +1,8 @@
 //! Counts the delayed messages that a master has yet to deliver. No group's lag includes them.
 //!
-//! Messages with a delay level share one queue per level, so they cannot be counted by topic. For those with a
-//! time, the broker keeps a counter for each topic. It is an estimate: each recall lowers it, even a repeated
-//! one.
+//! Messages with a delay level share one queue per level, so they cannot be counted by topic. For those with
+//! a time, the broker keeps a counter for each topic. It is an estimate: each recall lowers it, even a
+//! repeated one.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rocketmq_transport::Peer;

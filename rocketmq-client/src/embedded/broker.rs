@@ -224,8 +224,8 @@ impl EmbeddedBroker {
     /// Replaces the faults injected into the servers at `site`. An empty list removes them. Connection faults
     /// only affect new connections.
     ///
-    /// As at a real broker, a send that gets the status 10, 11 or 12 is stored. `code=310,answer=11` therefore
-    /// causes [`NotDurable`](crate::SendErrorKind::NotDurable).
+    /// As at a real broker, a send that gets the status 10, 11 or 12 is stored. `code=310,answer=11`
+    /// therefore causes [`NotDurable`](crate::SendErrorKind::NotDurable).
     ///
     /// # Errors
     ///

@@ -156,7 +156,8 @@ impl MessageError {
         "RMQ-C01"
     }
 
-    /// Whether the content of one message is invalid, and not its topic, its batch or the producer's selector.
+    /// Whether the content of one message is invalid, and not its topic, its batch or the producer's
+    /// selector.
     pub(crate) const fn is_about_content(&self) -> bool {
         match self {
             Self::BodyEmpty

@@ -153,8 +153,8 @@ impl Transaction {
     ///
     /// Fails with [`TransactionError::Transport`] if the request could not be written. Without a checker, it
     /// fails with [`TransactionError::Unconfirmed`] if there is no confirmation after 90 s (or the producer's
-    /// `timeout`, if that is longer), or when a shutdown ends. It does so at once if the connection to a broker
-    /// is lost before the response: that broker may have applied the commit, and then sends no check.
+    /// `timeout`, if that is longer), or when a shutdown ends. It does so at once if the connection to a
+    /// broker is lost before the response: that broker may have applied the commit, and then sends no check.
     ///
     /// Do not undo the transaction's work: the message is delivered as soon as a check reaches this producer,
     /// or another producer with a checker.

@@ -1,5 +1,6 @@
 //! A steady load on the brokers a and b through one fault, which must stop only the messages that need b.
-//! Any 32 consecutive seeds pair every fault with every kind of sender and of keys. Set `SEEDS` to choose them.
+//! Any 32 consecutive seeds pair every fault with every kind of sender and of keys. Set `SEEDS` to choose
+//! them.
 
 mod judge;
 mod load;

@@ -517,8 +517,8 @@ impl Reset {
         }
     }
 
-    /// Commits the offsets of a stopped group, even if an earlier reset is still pending. The first commit goes
-    /// alone, as in [`commit`](Self::commit).
+    /// Commits the offsets of a stopped group, even if an earlier reset is still pending. The first commit
+    /// goes alone, as in [`commit`](Self::commit).
     pub(crate) async fn overwrite(
         &self,
         broker: &BrokerCaller,

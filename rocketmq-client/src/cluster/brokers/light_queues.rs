@@ -23,8 +23,8 @@ use crate::{
 pub(crate) struct LightQueues(Mutex<Option<(PendingRequestOwner, bool)>>);
 
 impl LightQueues {
-    /// Whether the broker at `peer` clearly says that it has no light queues. Takes at most a third of the time
-    /// that `send`, the options of the dependent request, has left. Cancel safe.
+    /// Whether the broker at `peer` clearly says that it has no light queues. Takes at most a third of the
+    /// time that `send`, the options of the dependent request, has left. Cancel safe.
     pub(crate) async fn are_disabled(&self, transport: &Transport, peer: &Peer, send: CallOptions) -> bool {
         let deadline = send.deadline.capped(TIMEOUT.min(send.deadline.remaining(Instant::now()) / 3));
         let Some(mut known) = until(deadline.at(), self.0.lock()).await else { return false };

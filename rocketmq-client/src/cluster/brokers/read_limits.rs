@@ -41,8 +41,8 @@ type ReadsByBroker = HashMap<(Peer, Reader), Arc<BrokerReads>>;
 pub(crate) enum Reader {
     /// A consumer of this group.
     Consumer(Arc<str>),
-    /// A consumer of this group that checks its stored offsets, which its commits wait for. Brokers keep these
-    /// offsets in memory, so the limit is [`CHECK_FACTOR`] times as high.
+    /// A consumer of this group that checks its stored offsets, which its commits wait for. Brokers keep
+    /// these offsets in memory, so the limit is [`CHECK_FACTOR`] times as high.
     Check(Arc<str>),
     /// Any other caller, such as the application. These share one limit.
     Other,

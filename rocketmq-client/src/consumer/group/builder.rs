@@ -185,9 +185,10 @@ impl GroupConsumerBuilder {
     /// Adds the text of a failure to its dead letter, as in `error: the account is closed`. It is cut after
     /// about 300 bytes. Off by default, because **an error's text can contain secrets**.
     ///
-    /// The property `DEAD_LETTER_REASON` always names the kind of the last failure: `error`, `timeout`, `panic`,
-    /// `unreadable`, `dropped`, `unsubscribed` or `retry-refused`. It is left out if the letter would be too
-    /// large with it, and is not set if a broker refuses the consumer's copy and makes the letter itself.
+    /// The property `DEAD_LETTER_REASON` always names the kind of the last failure: `error`, `timeout`,
+    /// `panic`, `unreadable`, `dropped`, `unsubscribed` or `retry-refused`. It is left out if the letter
+    /// would be too large with it, and is not set if a broker refuses the consumer's copy and makes the
+    /// letter itself.
     pub const fn dead_letter_details(mut self) -> Self {
         self.common.has_dead_letter_details = true;
         self

@@ -7,7 +7,8 @@
 //!    invalid.
 //! 2. A planned request is divided into parts if `before_send` has enlarged its messages, or if it exceeds
 //!    the brokers' size limit. That limit is learned from refusals and shared by the whole producer, so
-//!    concurrent sends can lower it at any time. One message may also have to go first (`policy/division.rs`).
+//!    concurrent sends can lower it at any time. One message may also have to go first
+//!    (`policy/division.rs`).
 
 use std::{borrow::Cow, ops::Range};
 

@@ -162,8 +162,8 @@ impl<'p> SendSpec<'p> {
             return latency.durability.obstacle(now).is_none().then_some(DivisionCause::Probe);
         }
         let (keyless, topic) = (&self.producer.keyless, self.message.topic());
-        // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have enough
-        // for two more. It relies on the topic being of the same kind at all its brokers.
+        // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have
+        // enough for two more. It relies on the topic being of the same kind at all its brokers.
         let is_accepted = || match is_retry || self.first_broker.is_some() {
             true => keyless.is_accepted_anywhere(topic),
             false => keyless.is_accepted(topic, &latency.broker.name),

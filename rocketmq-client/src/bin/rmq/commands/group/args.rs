@@ -41,9 +41,9 @@ pub(crate) enum GroupCommand {
     Describe(DescribeGroupArgs),
     /// Lists the consumer groups, with their brokers and member counts
     ///
-    /// Members behind a proxy are invisible. --lag takes one more request for each group and broker, four at a
-    /// time. As in mqadmin, it counts from offset 0 in a queue without a committed offset, and can be wrong in
-    /// a static topic; `rmq group describe` is exact.
+    /// Members behind a proxy are invisible. --lag takes one more request for each group and broker, four at
+    /// a time. As in mqadmin, it counts from offset 0 in a queue without a committed offset, and can be wrong
+    /// in a static topic; `rmq group describe` is exact.
     ///
     /// Exit code: 0 printed; 1 a broker failed; 2 invalid arguments.
     List(ListGroupsArgs),
@@ -117,8 +117,8 @@ pub(crate) struct ListGroupsArgs {
     #[arg(long, short = 't', value_name = "NAME")]
     pub(crate) topic: Option<String>,
 
-    /// Shows each group's lag: in --topic, or else in all its topics and retry topics. A group without offsets
-    /// has none, and no group has one if a broker fails
+    /// Shows each group's lag: in --topic, or else in all its topics and retry topics. A group without
+    /// offsets has none, and no group has one if a broker fails
     #[arg(long)]
     pub(crate) lag: bool,
 
@@ -206,7 +206,8 @@ pub(crate) struct ResetGroupArgs {
     pub(crate) topic: Option<String>,
 
     /// Gives the group the committed offsets of this other group, which may be running. The group itself must
-    /// exist and be stopped, even behind a proxy, where its members are invisible. It does not get the other group's pending retries
+    /// exist and be stopped, even behind a proxy, where its members are invisible. It does not get the other
+    /// group's pending retries
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["to", "queue", "offset", "wait"])]
     pub(crate) like: Option<String>,
 

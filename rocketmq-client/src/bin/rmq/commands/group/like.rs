@@ -56,8 +56,8 @@ pub(super) async fn run(model: &str, topic: Option<&str>, args: ChangeGroupArgs)
     require_all(&outcomes)
 }
 
-/// A reset for each queue in which the model has an offset, ordered by queue. Its retry topics are its own, so
-/// they are left out unless `topic` names one.
+/// A reset for each queue in which the model has an offset, ordered by queue. Its retry topics are its own,
+/// so they are left out unless `topic` names one.
 fn plan(of_model: &Brokers, own: &Brokers, topic: Option<&str>) -> Vec<QueueReset> {
     let own = successes(own).flat_map(|(_, group)| &group.queues);
     let own = BTreeMap::from_iter(own.map(|it| (&it.queue, it.committed)));

@@ -176,8 +176,8 @@ impl Worker {
         }
     }
 
-    /// Waits out the timeout of a send that has failed early in its broker's outage. Otherwise a few seconds of
-    /// such failures would use up the whole input.
+    /// Waits out the timeout of a send that has failed early in its broker's outage. Otherwise a few seconds
+    /// of such failures would use up the whole input.
     async fn pause_in_outage<T>(&self, ended: &Result<T, SendError>) {
         if let Err(error) = ended
             && self.pauses_in_outage
