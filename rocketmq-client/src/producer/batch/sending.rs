@@ -272,7 +272,7 @@ pub(super) fn keep_ids(entries: &mut [BatchEntry], ids: &[UniqueKey]) {
 
 /// Whether a message has so little time left that a request would probably time out and leave its outcome
 /// unknown.
-fn is_late(entry: &BatchEntry, now: Instant) -> bool {
+pub(super) fn is_late(entry: &BatchEntry, now: Instant) -> bool {
     let remaining = entry.deadline.remaining(now);
     !plan::is_worth_starting(remaining) && remaining <= entry.deadline.budget() / 10
 }

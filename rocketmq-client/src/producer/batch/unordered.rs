@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::{Instrument, Span};
 
-use super::sending::{BatchSender, Sending};
+use super::sending::{BatchSender, Sending, is_late};
 use crate::{
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind},
@@ -156,7 +156,7 @@ impl BatchTask {
                 deadline.remaining(now) <= plan::MIN_REMAINING && has_time(entry)
             }),
         }
-        let expired = rest.entries.extract_if(.., |entry| !has_time(entry)).collect();
+        let expired = rest.entries.extract_if(.., |entry| is_late(entry, now)).collect();
         self.sender().fail_unsent(expired, &SendErrorKind::DeadlineExpired);
         if rest.entries.is_empty() { Vec::new() } else { vec![rest] }
     }
