@@ -156,6 +156,14 @@ impl GroupStart {
             let lacked_master = self.store.lacks_master(queue);
             let mut stored = self.stored(queue).await?;
             let mut position = self.position();
+            if stored == Some(0)
+                && position == QueuePosition::Latest
+                && self.decision().await? == Decision::New
+            {
+                // Version 4 reports a missing offset as 0, and the check of that 0 may already have seen the
+                // start offset.
+                stored = self.stored(queue).await?;
+            }
             if stored.is_none()
                 && (self.rule.is_default || position == QueuePosition::Latest)
                 && (lacked_master || self.store.lacks_master(queue))
