@@ -39,36 +39,36 @@ async fn copies_pass_the_proxy_whatever_the_type_of_their_topic() {
 async fn a_group_at_the_end_of_a_topic_is_moved_to_the_end_of_its_copy() {
     let count: usize = env::var("MESSAGES").map_or(4_000, |count| count.parse().expect("a number"));
     let cluster = cluster_for_consumers();
-    cluster.create_topic("scanned", 4).expect("a running broker");
+    cluster.create_topic("translated", 4).expect("a running broker");
     let producer = started(producer(cluster.namesrv())).await;
     let offsets = client(cluster).offsets().timeout(BUDGET);
-    let queues = offsets.queues("scanned").await.expect("a topic");
+    let queues = offsets.queues("translated").await.expect("a topic");
     for queue in &queues {
-        let messages = vec![Message::new("scanned", vec![b'x'; 100]); count / queues.len()];
+        let messages = vec![Message::new("translated", vec![b'x'; 100]); count / queues.len()];
         let options = SendOptions::default().with_queue(queue.clone());
         for sent in producer.send_batches(&messages, BatchLimits::default(), options).await.expect("valid") {
             sent.result.expect("a running broker");
         }
     }
-    cluster.create_group("scanning").expect("a running broker");
+    cluster.create_group("translating").expect("a running broker");
     cluster.wait_for_index().expect("a running broker");
     let ends = offsets.latest(queues).await.into_complete().expect("a running broker");
-    offsets.commit("scanning", ends).await.into_complete().expect("a running broker");
+    offsets.commit("translating", ends).await.into_complete().expect("a running broker");
     // In one queue, the copies from four are mixed, so that all of them have to be read.
     for target_queues in [4, 1] {
-        let topic = format!("scanned-{target_queues}");
+        let topic = format!("translated-{target_queues}");
         cluster.create_topic(&topic, target_queues).expect("a running broker");
         let copy = format!(
-            "copy -n {} -t scanned -g {topic} --to-topic {topic} --brokers broker-a --to-brokers broker-a --timeout 60s",
+            "copy -n {} -t translated -g {topic} --to-topic {topic} --brokers broker-a --to-brokers broker-a --timeout 60s",
             cluster.namesrv()
         );
         assert_eq!(words(&copy).await.0, Some(0));
         let began = Instant::now();
-        assert_eq!(words(&format!("{copy} --groups scanning")).await.0, Some(0));
+        assert_eq!(words(&format!("{copy} --groups translating")).await.0, Some(0));
         println!("--groups took {:?} for {count} messages from 4 queues in {target_queues}", began.elapsed());
         let queues = offsets.queues(&topic).await.expect("a topic");
         let committed =
-            offsets.committed("scanning", queues).await.into_complete().expect("a running broker");
+            offsets.committed("translating", queues).await.into_complete().expect("a running broker");
         let consumed: i64 = committed.iter().filter_map(|(_, offset)| *offset).sum();
         assert_eq!(consumed.unsigned_abs(), count as u64 / 4 * 4);
     }

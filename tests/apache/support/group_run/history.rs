@@ -225,7 +225,8 @@ fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
 
 /// Without those that only tell how the letter got to its broker, as a send-back or as a copy.
 fn property_names(letter: &Dumped) -> impl Iterator<Item = &String> {
-    const OF_THE_WAY: [&str; 6] = ["CLUSTER", "MSG_REGION", "TRACE_ON", "REAL_QID", "REAL_TOPIC", "WAIT"];
+    const OF_THE_WAY: [&str; 7] =
+        ["CLUSTER", "MSG_REGION", "TRACE_ON", "REAL_QID", "REAL_TOPIC", "WAIT", "DEAD_LETTER_REASON"];
     // Brokers switch the delay of a dead letter off with 0 or -1, depending on its way.
     let is_off = |name: &str, value: &str| name == "DELAY" && matches!(value, "0" | "-1");
     let properties = letter.properties.iter().filter(move |(name, value)| !is_off(name, value));
