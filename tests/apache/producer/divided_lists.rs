@@ -56,11 +56,12 @@ async fn a_master_without_its_replica_gets_about_one_copy_a_second() {
         Vec::from_iter((0..50).map(|number| event(number).with_sharding_key("customer-17").unwrap()))
     };
     assert_eq!(publish(&producer, &events("source")).await, 50);
-    // The first request is whole. Four probes follow after short pauses, and then one a second.
+    // The first request has the messages that were submitted by then. Four probes follow after short pauses,
+    // and then one a second.
     let assert_few_copies = |topic, began: Instant| {
         let limit = 50 + 4 + began.elapsed().as_secs() as usize;
         let stored = cluster.dump(topic).unwrap().len();
-        assert!((51..=limit).contains(&stored), "{stored} copies in {topic}, limit {limit}");
+        assert!((2..=limit).contains(&stored), "{stored} copies in {topic}, limit {limit}");
         stored
     };
 
