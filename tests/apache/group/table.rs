@@ -1,4 +1,4 @@
-//! The runs of consumer groups that `docs/maintainers/verification.md` describes.
+//! The runs of consumer groups that `tests/apache/README.md` describes.
 
 use std::{
     thread,

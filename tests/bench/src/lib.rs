@@ -62,7 +62,7 @@ enum Command {
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///
     /// The pages are saved under target/bench. Only a full run of all sections also replaces those in
-    /// docs/performance. The exit code is 1 if a must is missed or cannot be measured.
+    /// tests/bench/results. The exit code is 1 if a threshold is missed or cannot be measured.
     Run(RunOptions),
 }
 

@@ -165,7 +165,7 @@ const BACKLOG: &str = "Times in headings are round trips. Consumers have default
 const OLD: &str =
     "The broker applies its limits for messages from disk, so a response has 8 messages in place of 32.";
 const POP_NOTE: &str = "`java` is the push consumer, which pulls and sends no acks. Its memory is the peak of a JVM that has run all other loads of this page. \
-Java's own POP is slower than ours on loopback, and has no working ordered mode. See [POP and pull](../performance.md#pop-and-pull).";
+See [POP and pull](../../../docs/performance.md#pop-and-pull).";
 const FILTERED: &str = "One message in four has the tag. Only those are counted.";
 const TUNED_JAVA: &str = "`java-tuned` asks for 1,024 messages per pull, passes 32 to each call of its listener, and buffers 8,192 per queue. \
 The broker has default settings, and still responds with 32.";

@@ -241,7 +241,7 @@ pub(crate) fn stamp() -> String {
     let (_, model) = model.and_then(|line| line.split_once(": ")).unwrap_or_default();
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kib = memory.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0);
-    let changes = first_line("git status --porcelain --untracked-files=no -- :!docs :!*.md");
+    let changes = first_line("git status --porcelain --untracked-files=no -- :!docs :!*.md :!*.svg");
     let changes = if changes.is_some() { " with uncommitted changes" } else { "" };
     let commands =
         ["date -u +%FT%RZ", "git rev-parse --short HEAD", "uname -sr", "rustc --version", "java --version"];
@@ -262,13 +262,13 @@ fn first_line(command: &str) -> Option<String> {
 const TIMES: [Metric; 4] = [metric::RATE, metric::CPU, metric::P50, metric::P99];
 /// The metrics of a whole process.
 const PROCESS: [Metric; 4] = [metric::START, metric::THREADS, metric::PEAK_MEMORY, metric::JIT];
-const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).";
+const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../README.md#reading-the-figures), and [the clients and the method](../README.md).";
 const MEDIANS: &str =
     "Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.";
 const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
 const PENDING: &str = "The last column is the cost of the pending requests. The speed of a shared machine changes between rounds, so the medians of the two rows can come from rounds of different speeds.";
 const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers. \
-`java` pulls and sends no acks, so only `java-pop` does the same work as `pop-consumer`. Java has no working ordered POP. See [POP and pull](../performance.md#pop-and-pull).";
+`java` pulls and sends no acks, so only `java-pop` does the same work as `pop-consumer`. See [POP and pull](../../../docs/performance.md#pop-and-pull).";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

@@ -213,8 +213,8 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
     println!("{verdicts}");
     suite.progress(&format!("the pages and the verdicts are in {}", folder.canonicalize()?.display()));
     if suite.options.is_full() {
-        publish(&folder, &foreign::root().join("docs/performance"), &foreign.failed_builds())?;
-        suite.progress("the pages are copied to docs/performance");
+        publish(&folder, &foreign::root().join("tests/bench/results"), &foreign.failed_builds())?;
+        suite.progress("the pages are copied to tests/bench/results");
     }
     suite.finish()
 }
@@ -429,7 +429,7 @@ mod tests {
     fn all_pages_are_published_or_none() {
         let folder = tempfile::tempdir().unwrap();
         let from = folder.path();
-        let to = from.join("docs");
+        let to = from.join("results");
         fs::create_dir_all(&to).unwrap();
         for file in published_files() {
             publish(from, &to, &[]).unwrap_err();
@@ -440,7 +440,7 @@ mod tests {
         assert!(refusal.ends_with("a peer could not be built"), "{refusal}");
         assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
         publish(from, &to, &[]).unwrap();
-        for page in fs::read_dir(foreign::root().join("docs/performance")).unwrap() {
+        for page in fs::read_dir(foreign::root().join("tests/bench/results")).unwrap() {
             let file = page.unwrap().file_name();
             assert_eq!(file, *fs::read_to_string(to.join(&file)).unwrap());
         }

@@ -1,5 +1,5 @@
 //! A deterministic simulation of clients, brokers and operators in paused time.
-//! `docs/maintainers/simulation.md` defines the invariants and bounds that every schedule must satisfy.
+//! `tests/client/schedules/README.md` defines the invariants and bounds that every schedule must satisfy.
 //!
 //! A seed generates the steps of a [`schedule`]. The [`simulation`] applies them to the broker model and to
 //! each [`process`]. A process's [`producers`], and the [`application`] behind its [`consumers`], report what

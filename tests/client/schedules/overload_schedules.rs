@@ -3,8 +3,8 @@
 //!
 //! A seed generates a [`schedule`] with one fault. The [`simulation`] runs the [`load`] and the broker model
 //! on two [`machines`]. The calls' results and the requests that the brokers received become [`records`],
-//! which the invariant checker in [`judge`] examines. `docs/maintainers/simulation.md` lists the rules. Set
-//! `SEEDS=17` or `SEEDS=0..500` to choose the seeds. [`mixed`] has loads with several kinds of messages.
+//! which the invariant checker in [`judge`] examines. `tests/client/schedules/README.md` lists the rules.
+//! Set `SEEDS=17` or `SEEDS=0..500` to choose the seeds. [`mixed`] has loads with several kinds of messages.
 
 mod judge;
 mod load;

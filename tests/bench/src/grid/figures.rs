@@ -131,12 +131,12 @@ impl Figures {
             .map(str::to_owned);
         let (tables, variants) =
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
-        let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
+        let compiler = self.compiler_text();
         let batches = thresholds::table(&[self.batches_to_singles()]);
         let wide = self.wide.text();
         let limits = format!("The rate must be {RATE_LIMIT}, and the CPU time {CPU_LIMIT}.");
         format!(
-            "{INTRODUCTION}\n\n{tables}{wide}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{method}"
+            "{INTRODUCTION}\n\n{tables}{wide}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{METHOD}"
         )
     }
 
@@ -257,11 +257,12 @@ fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
 
 const RATE_LIMIT: Limit = AtLeast(0.9);
 const CPU_LIMIT: Limit = AtMost(1.0);
+const METHOD: &str = "[The method](../src/grid/method.md) describes each workload and variant.\n";
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
 Each column names a workload and its number of queues. Java's rows show absolute figures, and ours show ratios to them. Bold figures miss their threshold.
 A backlog in 64 or 256 queues has no threshold, because Java's rate there varies too much between runs.
-Java's rows pull and send no acks, so they do less work than our POP rows. Java's own POP is slower than ours on loopback, and has no working ordered mode. See [POP and pull](../performance.md#pop-and-pull).";
+Java's rows pull and send no acks, so they do less work than our POP rows. See [POP and pull](../../../docs/performance.md#pop-and-pull).";
 const COMPILER: &str = "## Java's compiler
 
 The JIT compiler's CPU time is not counted against Java. But the compiler shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";

@@ -18,7 +18,7 @@ pub(super) fn text(figures: &Figures) -> String {
     let headings = ["figure", "`GroupConsumer`", "Java", "÷ Java"].map(str::to_owned);
     let tables = sections
         .map(|(title, rows)| format!("## {title}\n\n{}\n", report::table(&headings, rows.into_iter())));
-    tables.concat() + include_str!("method.md")
+    tables.concat() + "[The method](../src/groups/method.md) describes each measurement.\n"
 }
 
 pub(super) fn check_memory(figures: &Figures) -> Check {

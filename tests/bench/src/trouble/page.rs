@@ -8,13 +8,12 @@ use crate::{report, thresholds::Check};
 
 pub(super) fn text(records: &[LoadRecord]) -> String {
     let is_drawn = records.iter().any(|record| record.load.is_drawn());
-    let sections = report::sections([
+    report::sections([
         ("A burst on a full link", if is_drawn { PICTURE.to_owned() } else { String::new() }),
         ("Outcomes", report::noted(CELLS, outcomes(records))),
         ("During the fault", during_trouble(records)),
         ("Thresholds", verdicts(records.iter().flat_map(targets::of).collect())),
-    ]);
-    format!("{sections}\n{}", include_str!("method.md"))
+    ])
 }
 
 fn outcomes(records: &[LoadRecord]) -> String {
@@ -78,4 +77,4 @@ fn verdicts(checks: Vec<Check>) -> String {
 }
 
 const PICTURE: &str = "![Confirmed sends a second over time, in the scenario link](trouble.svg)\n";
-const CELLS: &str = "A cell with three figures shows **ours / Java / Java with `sendLatencyFaultEnable`**. The [method](#method) defines each figure.";
+const CELLS: &str = "A cell with three figures shows **ours / Java / Java with `sendLatencyFaultEnable`**. The [method](../src/trouble/method.md) defines each figure.";

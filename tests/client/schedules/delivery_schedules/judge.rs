@@ -1,5 +1,5 @@
 //! The invariant checker. It tracks which messages a group must, may or must not receive, for every kind of
-//! consumer. `docs/maintainers/simulation.md` defines the named invariants.
+//! consumer. `tests/client/schedules/README.md` defines the named invariants.
 //!
 //! A message is identified by the index of its first record in the log, or by the number that its producer
 //! gave it.
