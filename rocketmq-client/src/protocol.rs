@@ -3,6 +3,9 @@
 //! Each operation has one file, which defines its request and its response. Where the embedded broker serves
 //! the operation, both can be encoded and decoded. Names in parentheses refer to Apache RocketMQ's Java
 //! source.
+//!
+//! Frames and headers are described in `rocketmq_transport::codec`. `protocol/java.md` lists how this client
+//! differs from Java's on the wire, and why.
 
 pub(crate) mod admin;
 pub(crate) mod code;

@@ -3,6 +3,23 @@
 //! A [`Request`] consists of a [`Code`], a [`Header`] and a body. A request or response received from a peer
 //! is a [`Command`]. The transport encodes and decodes frames for you; use [`decode_frame`] to read frames
 //! from another source.
+//!
+//! # Frames
+//!
+//! ```text
+//! 0        4          5            8                8 + header length
+//! ├────────┼──────────┼────────────┼────────────────┼──────────────┐
+//! │ length │ encoding │ header     │ header         │ body         │
+//! │ i32    │ u8       │ length u24 │ JSON or binary │              │
+//! └────────┴──────────┴────────────┴────────────────┴──────────────┘
+//! ```
+//!
+//! The length counts the bytes after it. The encoding is 0 for JSON and 1 for binary. A response need not
+//! have the encoding of its request: 5.x brokers respond to binary requests in JSON.
+//!
+//! A received header may have unknown members, languages and versions, and numbers or booleans in place of
+//! text. Invalid lengths, invalid UTF-8 and numbers out of range are a [`FrameError`], which closes the
+//! connection.
 
 mod binary;
 pub(crate) mod command;

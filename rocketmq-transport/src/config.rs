@@ -59,7 +59,8 @@ pub struct TransportConfig {
     pub long_poll_limit: Limit,
     /// The per-connection limit for peer-initiated requests that are being handled. The same limit applies to
     /// responses waiting to be written. Default 65,536 requests and 32 MiB. Each request is charged its frame
-    /// length plus 512 bytes, so with the defaults the byte limit is reached first.
+    /// length plus 512 bytes, so with the defaults the byte limit is reached first. A request beyond the
+    /// limit is refused with [`Code::SYSTEM_BUSY`](crate::Code::SYSTEM_BUSY).
     pub peer_request_limit: Limit,
     /// How long [handling](crate::PeerRequestHandler) a peer's request may take. Default 60 s.
     pub peer_request_timeout: Duration,

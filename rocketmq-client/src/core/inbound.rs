@@ -1,4 +1,8 @@
 //! The requests that brokers send to a client.
+//!
+//! Requests for a `GroupConsumer` go to that member (`consumer/group/operators.rs`). This file handles
+//! transaction checks, replies, and the member changes, offset resets and running info of the other
+//! consumers. Any other request gets `REQUEST_CODE_NOT_SUPPORTED`, unless it is one-way.
 
 pub(crate) mod replies;
 pub(crate) mod transaction_checks;

@@ -1,4 +1,6 @@
 //! Static topics: a fixed number of queues, each of which can move between brokers (since 5.0).
+//!
+//! After a move, the old broker responds with `NOT_LEADER_FOR_QUEUE`, and the client refreshes the route.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -117,13 +117,21 @@ const fn row(code: Code, remark: &'static str, class: StatusClass) -> Row {
 }
 
 /// Every status with a known meaning. After any other status, the broker may have carried out the request.
-/// `docs/maintainers/protocol.md` lists all responses to a send, including those that can occur after the
-/// message is appended.
+///
+/// For sends, the table covers each refusal in the source code of 4.9.7 and 5.5.0. These remarks of
+/// `SYSTEM_ERROR` are left out on purpose, because the message may be stored:
+///
+/// - `in-sync replicas not enough` at 5.5.0, and `[PC_SYNCHRONIZED]` at 4.9.7. With DLedger they mean that
+///   the quorum has timed out, and a response does not reveal whether the broker uses DLedger.
+/// - `UNKNOWN_ERROR`, `store putMessage return null`, and any other exception.
+/// - The proxy's `send request to … failed` and `wait response on the channel … timeout`.
 const CLASSES: &[Row] = &[
+    // `[OVERLOAD]`, `[REJECTREQUEST]`, `[TIMEOUT_CLEAN_QUEUE]` and `[PCBUSY_CLEAN_QUEUE]`, and at 5.5.0 also
+    // `[PC_SYNCHRONIZED]`.
     row(Code::SYSTEM_BUSY, "", StatusClass::Unavailable),
     row(code::FLOW_CONTROL, "", StatusClass::Unavailable),
     row(Code::GO_AWAY, "", StatusClass::Misdirected),
-    // Replicas respond with this status, too.
+    // A full disk, a store that has shut down, a replica, or a DLedger node that is not the leader.
     row(code::SERVICE_NOT_AVAILABLE, "", StatusClass::Misdirected),
     row(code::TOPIC_NOT_EXIST, "", StatusClass::Misdirected),
     row(code::NO_PERMISSION, NOT_WRITABLE, StatusClass::Misdirected),

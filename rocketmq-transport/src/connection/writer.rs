@@ -2,7 +2,8 @@
 //!
 //! The writer takes frames from the write queues (lanes) and offers them to the socket for one poll at a
 //! time. It then settles each frame by telling the request's record how much the socket accepted. Untouched
-//! frames go back to their lane, where they can still be withdrawn.
+//! frames go back to their lane, where they can still be withdrawn. An offered frame cannot be withdrawn, so
+//! a timeout or a cancellation during the poll takes effect only afterwards.
 
 use std::{
     fmt,

@@ -1,4 +1,6 @@
 //! Request stages, their timings, and whether the peer may have received a failed request.
+//!
+//! This file has the only mapping from a stage to a certainty.
 
 use std::{fmt, mem, time::Duration};
 

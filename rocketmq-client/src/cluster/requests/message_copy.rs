@@ -6,6 +6,8 @@
 //! to its delay level. Brokers normally discard the timer of a message that has a level. Diverting removes
 //! the level, so the broker then rejects the invalid timer and stores nothing (`SendMessageProcessor`,
 //! `HookUtils`).
+//!
+//! A copy keeps the message's id, flag, born time and attempt count. Its born host is the consumer.
 
 use std::{
     borrow::Cow,

@@ -131,7 +131,8 @@ pub(crate) fn is_too_late(response: &Command) -> bool {
     response.code() == code::POLLING_TIMEOUT && response.remark().is_some_and(|it| it.contains(POP_TOO_LATE))
 }
 
-/// Whether the broker has messages left for the group. A response without messages says so, too.
+/// Whether the broker has messages left for the group. A response without messages says so, too: the queues
+/// are then locked, the filter rejects their messages, or the group has too many messages without an ack.
 pub(crate) fn has_rest(response: &Command) -> bool {
     response.field("restNum").and_then(|rest| rest.parse::<i64>().ok()).is_some_and(|rest| rest > 0)
 }

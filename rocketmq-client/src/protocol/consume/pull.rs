@@ -1,4 +1,17 @@
 //! Pulling the messages of a queue.
+//!
+//! Brokers report several failures with the statuses of an idle or a filtered queue, and only the remark
+//! tells them apart (`PullMessageProcessor`, up to 5.3.3):
+//!
+//! | status | remark | meaning |
+//! |---|---|---|
+//! | 19 | `OFFSET_OVERFLOW_ONE`, `NO_MESSAGE_IN_QUEUE`, `NO_MATCHED_LOGIC_QUEUE` | the offset is the end of the queue |
+//! | 19 | `OFFSET_FOUND_NULL` | the queue's index cannot be read, or one of its files has expired |
+//! | 20 | `NO_MATCHED_MESSAGE` | the filter has rejected all messages up to the next offset |
+//! | 20 | `MESSAGE_WAS_REMOVING` | the messages up to the next offset have expired |
+//! | 20 | any other | a replica has no message at the offset, which may be out of its range |
+//!
+//! For a static topic the broker drops the remark, so such a failure cannot be recognised there.
 
 use std::{borrow::Cow, sync::Arc};
 

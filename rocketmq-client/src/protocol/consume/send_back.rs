@@ -1,5 +1,11 @@
 //! The send-back request, which asks a broker to copy one of its messages to the group's retry topic or
 //! dead-letter queue.
+//!
+//! The request only names a position in one server's commit log. The broker reports success even if it has
+//! copied another message or stored nothing, and before the copy is replicated. Consumers therefore send a
+//! copy themselves (`cluster/requests/message_copy.rs`). They use a send-back only if the copy is refused for
+//! a reason other than overload, and after two checks at the master: of the position (`log_position.rs`), and
+//! of the group's retry queues (`retry_queues.rs`).
 
 use std::{borrow::Cow, time::Duration};
 
