@@ -15,7 +15,7 @@ use crate::{
     },
     core::{ClientCore, registration::member_lists::MemberLists},
     message::namespace::Namespace,
-    protocol::admin::reading::{ReadMethod, Reading},
+    protocol::admin::read_settings::{ReadMethod, ReadSettings},
     runtime::futures::join_all,
 };
 
@@ -48,16 +48,16 @@ pub enum MemberKind {
 pub struct RunningMembers {
     namespace: Namespace,
     /// By the member's id. Empty for a member that has not responded.
-    readings: BTreeMap<String, Vec<Reading>>,
+    settings: BTreeMap<String, Vec<ReadSettings>>,
 }
 
 impl RunningMembers {
     /// Asks each member that a broker of `topics` lists.
     pub(super) async fn ask(client: &ClientCore, group: &str, topics: &[String]) -> Self {
         let members = list(client, group, topics, LIST_TIMEOUT).await;
-        let mut readings = BTreeMap::from_iter(members.keys().map(|id| (id.clone(), Vec::new())));
+        let mut settings = BTreeMap::from_iter(members.keys().map(|id| (id.clone(), Vec::new())));
         let ask_all = async {
-            for ((id, server), reported) in members.iter().zip(readings.values_mut()) {
+            for ((id, server), reported) in members.iter().zip(settings.values_mut()) {
                 // A command asks only once, so it need not wait until the broker gives up on a frozen member.
                 if let Ok(Ok(answer)) = timeout(MAX_SILENCE, requests::ask(client, server, group, id)).await {
                     *reported = answer;
@@ -66,18 +66,17 @@ impl RunningMembers {
         };
         _ = timeout(ASK_TIMEOUT, ask_all).await;
         let namespace = client.routes.namespace().clone();
-        let is_read =
-            |reading: &Reading| topics.iter().any(|topic| namespace.qualify(topic) == reading.topic);
+        let is_read = |it: &ReadSettings| topics.iter().any(|topic| namespace.qualify(topic) == it.topic);
         // A pull or POP consumer affects only its own topic.
-        readings
+        settings
             .retain(|id, reported| takes_a_share(id) || reported.is_empty() || reported.iter().any(is_read));
-        Self { namespace, readings }
+        Self { namespace, settings }
     }
 
     /// Whether a member is of this `kind`.
     #[must_use]
     pub fn include(&self, kind: MemberKind) -> bool {
-        self.readings.iter().any(|(id, readings)| kind_of(id, readings) == kind)
+        self.settings.iter().any(|(id, settings)| kind_of(id, settings) == kind)
     }
 
     /// Says why a member or a consumer of this `kind` would wait for the other, if that consumer read
@@ -85,7 +84,7 @@ impl RunningMembers {
     #[must_use]
     pub fn conflict(&self, topic: &str, filter: &MessageFilter, kind: ConsumerKind) -> Option<String> {
         let (expression_type, expression) = filter.expression();
-        let own = Reading {
+        let own = ReadSettings {
             topic: self.namespace.qualify(topic).into_owned(),
             expression_type: expression_type.into(),
             expression: expression.into_owned(),
@@ -96,10 +95,10 @@ impl RunningMembers {
         };
         // Pull and POP consumers do not register beside members that divide the queues.
         let is_listed = matches!(kind, ConsumerKind::Member | ConsumerKind::BroadcastingMember)
-            || !self.readings.keys().any(|id| takes_a_share(id));
-        for (id, readings) in &self.readings {
+            || !self.settings.keys().any(|id| takes_a_share(id));
+        for (id, settings) in &self.settings {
             let member = Excerpt::text(id);
-            for other in readings {
+            for other in settings {
                 if let Some(conflict) = other.conflict(&own).filter(|_| other.waits && is_listed) {
                     let reason = reason(other, &own, conflict);
                     return Some(format!(
@@ -140,8 +139,8 @@ pub(super) async fn list(
     members
 }
 
-fn kind_of(id: &str, readings: &[Reading]) -> MemberKind {
-    let any = |is: fn(ReadMethod) -> bool| readings.iter().any(|reading| is(reading.method));
+fn kind_of(id: &str, settings: &[ReadSettings]) -> MemberKind {
+    let any = |is: fn(ReadMethod) -> bool| settings.iter().any(|it| is(it.method));
     // Java's push consumer pulls its retry topic even if it uses POP.
     if any(|method| method == ReadMethod::AssignedPop) {
         MemberKind::Pops

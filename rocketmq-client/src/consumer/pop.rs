@@ -105,7 +105,7 @@ use super::{
     },
     error::ReceiveError,
     flow::window::Window,
-    members::gate::Gate,
+    members::conflicts::TopicConflicts,
     offsets::{
         position::QueuePosition,
         start::{GroupStart, StartRule},
@@ -181,8 +181,9 @@ impl PopConsumerBuilder {
         self.check()?;
         let client = &self.client;
         let common = &self.common;
-        let reading = common.reading(self.order.method(), None);
-        let subscription = common.subscription(self.order.sharing()).with_reading(Some(reading.clone()));
+        let read_settings = common.read_settings(self.order.method(), None);
+        let subscription =
+            common.subscription(self.order.sharing()).with_read_settings(Some(read_settings.clone()));
         let subscription = client.subscribe(subscription)?;
         let monitor = ConsumerMonitor::new().topic(common.monitor_settings(client, None));
         let context = HandlerContext::new(client, common);
@@ -190,7 +191,7 @@ impl PopConsumerBuilder {
         let poller = Poller {
             closing: settler.closing.clone(),
             settler,
-            gate: Arc::new(Gate::new(reading, monitor.clone())),
+            conflicts: Arc::new(TopicConflicts::new(read_settings, monitor.clone())),
             monitor,
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),

@@ -135,8 +135,9 @@ impl PullConsumerBuilder {
         let subscription = settings.subscription(Sharing::None);
         let fetcher =
             Fetcher::new(client, vec![settings], fetch, QueueSource { queues: queues.clone(), file: None });
-        let reading = (!fetcher.settings.is_read_only).then(|| fetcher.topics[0].gate.reading.clone());
-        let subscription = fetcher.client.subscribe(subscription.with_reading(reading))?;
+        let read_settings =
+            (!fetcher.settings.is_read_only).then(|| fetcher.topics[0].conflicts.read_settings.clone());
+        let subscription = fetcher.client.subscribe(subscription.with_read_settings(read_settings))?;
         subscription.report_load(fetcher.monitor().consumer.load());
         fetcher.client.consumers.add(&fetcher);
         let shared =

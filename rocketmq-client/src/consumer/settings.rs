@@ -32,7 +32,7 @@ use crate::{
         },
         validate,
     },
-    protocol::admin::reading::{ReadMethod, Reading},
+    protocol::admin::read_settings::{ReadMethod, ReadSettings},
 };
 
 #[derive(Clone)]
@@ -132,10 +132,10 @@ impl ConsumerSettings {
     }
 
     /// How a consumer with these settings reads these `queues`, or any queue of the topic.
-    pub(super) fn reading(&self, method: ReadMethod, queues: Option<&[MessageQueue]>) -> Reading {
+    pub(super) fn read_settings(&self, method: ReadMethod, queues: Option<&[MessageQueue]>) -> ReadSettings {
         let (expression_type, expression) = self.filter.expression();
         let name = |queue: &MessageQueue| (queue.broker().into(), queue.id().cast_signed());
-        Reading {
+        ReadSettings {
             topic: self.namespace.qualify(&self.topic).into_owned(),
             expression_type: expression_type.into(),
             expression: expression.into_owned(),

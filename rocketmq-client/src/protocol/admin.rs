@@ -10,7 +10,7 @@ pub(crate) mod group_config;
 pub(crate) mod group_progress;
 pub(crate) mod query;
 pub(crate) mod queue_history;
-pub(crate) mod reading;
+pub(crate) mod read_settings;
 pub(crate) mod running_info;
 pub(crate) mod runtime_info;
 pub(crate) mod topic_config;

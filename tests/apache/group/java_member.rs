@@ -19,13 +19,13 @@ async fn java_gets_the_messages_with_its_tag_after_a_visit_of_our_consumer() {
     for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
         cluster.create_topic("visited", 1).expect("a running broker");
         let java = java_member(cluster, "visited-group", &["visited", "paid"]);
-        let visitor = client(cluster);
+        let ours = client(cluster);
         let consumer =
-            visitor.pull_consumer("visited-group", "visited").filter(MessageFilter::tags(["paid"]));
+            ours.pull_consumer("visited-group", "visited").filter(MessageFilter::tags(["paid"]));
         let consumer = consumer.build().unwrap();
         consumer.start().await.expect("a running broker");
         timeout(Duration::from_secs(3), consumer.receive()).await.expect_err("the topic is empty");
-        visitor.shutdown(BUDGET).await;
+        ours.shutdown(BUDGET).await;
 
         let paid = (0..20).map(|_| Message::new("visited", "order").with_tag("paid"));
         audit(cluster, "visited-group", &java, send(&client(cluster), paid).await).await;

@@ -33,7 +33,7 @@ async fn work_for(consumer: &GroupConsumer, work: Duration) -> Processed {
 
 /// Adds another member to the list for `time`. That member is assigned the first half of the queues.
 async fn visit(cluster: &Cluster, time: Duration) {
-    cluster.brokers().other_members.push("0@visitor".into());
+    cluster.brokers().other_members.push("0@temporary".into());
     cluster.brokers().notify("a");
     sleep(time).await;
     cluster.brokers().other_members.clear();

@@ -32,7 +32,7 @@ use crate::{
         delivery::{handler::context::HandlerContext, retry::RetrySender, state::DeliveryState, unreadable},
         filter::MessageFilter,
         flow::window::Window,
-        members::gate::Gate,
+        members::conflicts::TopicConflicts,
         offsets::{
             position::QueuePosition,
             start::{GroupStart, StartRule},
@@ -44,7 +44,7 @@ use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
     protocol::{
-        admin::reading::{ReadMethod, Reading},
+        admin::read_settings::{ReadMethod, ReadSettings},
         consume::pull::{PullRequest, TOOLS_GROUP},
     },
     runtime::{
@@ -86,7 +86,7 @@ pub(crate) struct Topic {
     pub(crate) settings: ConsumerSettings,
     pub(crate) monitor: TopicMonitor,
     pub(crate) start: GroupStart,
-    pub(crate) gate: Gate,
+    pub(crate) conflicts: TopicConflicts,
     pub(crate) context: HandlerContext,
     pub(crate) statistics: TopicStatistics,
     pub(super) ages: TopicAges,
@@ -118,10 +118,10 @@ impl Topic {
         start: GroupStart,
         settings: ConsumerSettings,
         monitor: TopicMonitor,
-        reading: Reading,
+        read_settings: ReadSettings,
     ) -> Self {
         Self {
-            gate: Gate::new(reading, monitor.clone()),
+            conflicts: TopicConflicts::new(read_settings, monitor.clone()),
             name: Arc::clone(&settings.topic),
             context: HandlerContext::new(client, &settings),
             statistics: TopicStatistics::new(),
@@ -176,11 +176,12 @@ impl Fetcher {
                 is_stored: settings.commits_by_itself(),
             };
             let method = ReadMethod::Pull(topic.poll_time.as_millis().try_into().unwrap_or(u32::MAX));
-            let mut reading = Reading { is_broadcast, ..topic.reading(method, queues.as_deref()) };
+            let mut read_settings =
+                ReadSettings { is_broadcast, ..topic.read_settings(method, queues.as_deref()) };
             // A read-only consumer moves none of the group's offsets.
-            reading.waits &= !settings.is_read_only;
+            read_settings.waits &= !settings.is_read_only;
             let start = GroupStart::new(Arc::clone(&store), monitor.clone(), rule);
-            Topic::new(&client, start, topic, monitor, reading)
+            Topic::new(&client, start, topic, monitor, read_settings)
         };
         Self {
             topics: topics.into_iter().map(topic).collect(),

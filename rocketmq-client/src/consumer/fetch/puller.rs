@@ -13,7 +13,7 @@
 //! | has no position yet | finds the start: from the `choose_start` hook, or from the group's offset |
 //! | has a position that is not an offset, such as a time | resolves it to an offset |
 //! | has an SQL filter that is not checked yet | asks the broker to check the filter |
-//! | may not be read because of another member | waits at the topic's gate. A response that arrives while the gate is closed is discarded. |
+//! | may not be read because of another member | waits until the conflict has ended. A response that arrives meanwhile is discarded. |
 //! | is at a *disputed* message, which it would skip and another member wants | waits until no member wants it |
 //! | may contain such messages | pulls once, with the other members' tags as well, and keeps what precedes the first |
 //! | has a *backlog*, which means that the last response showed more messages | waits for capacity, then pulls through a [`Pipeline`] if that helps, or else once |
@@ -81,7 +81,7 @@ use crate::{
         filter::MessageFilter,
         flow::window::{Credit, Expected, ResponseHistory},
         long_poll::{options_with, report_failure, report_response},
-        members::{claims::Claims, gate::DisputedMessage},
+        members::{claims::Claims, conflicts::DisputedMessage},
         offsets::{
             position::{QueuePosition, log_move},
             start::{FirstOffset, StartTime},
@@ -333,14 +333,14 @@ impl<'a> Puller<'a> {
             return boxed(self.check_filter()).await;
         }
         self.monitor.positioned();
-        let gate = &queue.topic().gate;
-        if !gate.is_open() {
-            boxed(gate.pass(&self.monitor)).await;
+        let conflicts = &queue.topic().conflicts;
+        if !conflicts.allows_requests() {
+            boxed(conflicts.wait_until_allowed(&self.monitor)).await;
             // The queue may have been paused meanwhile.
             return StepEnd::Progress;
         }
         if let Some(message) = self.disputed.take() {
-            boxed(gate.wait_at(message, &self.monitor)).await;
+            boxed(conflicts.wait_at(message, &self.monitor)).await;
             return StepEnd::Progress;
         }
         let backlog = match self.end.take() {
@@ -362,7 +362,7 @@ impl<'a> Puller<'a> {
         // A trial reserves buffer capacity, which a held request would keep from the other queues.
         let if_empty =
             if credit.is_trial() || expects_backlog_at_proxy { IfEmpty::Respond } else { IfEmpty::Hold };
-        let claims = gate.claims_on(&queue.name);
+        let claims = conflicts.claims_on(&queue.name);
         let filter = claims.as_ref().map_or(&queue.topic().settings.filter, |claims| &claims.filter);
         if let Some(backlog) = backlog
             && claims.is_none()
@@ -386,8 +386,8 @@ impl<'a> Puller<'a> {
             // Another member may have processed these messages during an outage.
             resets::read_after_outage(queue).await;
         }
-        self.claims = gate.claims_on(&queue.name);
-        if !gate.is_open() || self.claims.as_ref().is_some_and(|claims| claims.filter != *filter) {
+        self.claims = conflicts.claims_on(&queue.name);
+        if !conflicts.allows_requests() || self.claims.as_ref().is_some_and(|it| it.filter != *filter) {
             // The offset must not pass the messages that this pull has skipped.
             return StepEnd::Interrupted;
         }
@@ -477,12 +477,13 @@ impl<'a> Puller<'a> {
         mut chosen: Instant,
     ) -> StepEnd {
         let Some(stride) = self.forecast.stride else { return StepEnd::Quiet };
-        let (gate, name) = (&self.queue.topic().gate, &self.queue.name);
+        let (conflicts, name) = (&self.queue.topic().conflicts, &self.queue.name);
+        let is_unclaimed = || conflicts.allows_requests() && conflicts.claims_on(name).is_none();
         let mut pipeline = Pipeline::new(target, backlog, credit, &self.forecast, stride);
         loop {
             let InOrder { pulled, response, round_trip, credit } =
                 match pipeline.next(&mut self.forecast).await {
-                    Ok(Some(next)) if gate.is_open() && gate.claims_on(name).is_none() => next,
+                    Ok(Some(next)) if is_unclaimed() => next,
                     Ok(Some(_)) => return StepEnd::Interrupted,
                     // The pipeline has run empty, or has met a response that a single pull must handle. A
                     // backlog may remain: `Quiet` causes a pause only if this pipeline has made no progress.

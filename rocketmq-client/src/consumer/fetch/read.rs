@@ -9,7 +9,7 @@ use super::{
 use crate::{
     consumer::{
         long_poll::MAX_BATCH,
-        members::{claims::Claims, gate::DisputedMessage},
+        members::{claims::Claims, conflicts::DisputedMessage},
     },
     message::{
         queue::MessageQueue,

@@ -195,7 +195,7 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
         let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(|state| state.cursor.seek_epoch())));
         let at = Instant::now();
         let offsets = read_stored(&store, &queues).await;
-        let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
+        let found = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
             if let Err(error) = &offset {
                 queue.update(|state| state.stored.record_error(error.to_string().into()));
             }
@@ -214,9 +214,9 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
                 });
                 return None;
             };
-            Some(Reading { queue, offset, at, epoch: epoch? })
+            Some(StoredOffset { queue, offset, at, epoch: epoch? })
         });
-        join_all(readings.map(Reading::compare)).await;
+        join_all(found.map(StoredOffset::compare)).await;
     })
 }
 
@@ -240,23 +240,23 @@ async fn read_stored(store: &OffsetStore, queues: &[Queue]) -> Vec<Result<Option
 }
 
 /// What the master had stored for a queue.
-struct Reading<'a> {
+struct StoredOffset<'a> {
     queue: &'a Queue,
     offset: Option<i64>,
     /// When the read began.
     at: Instant,
-    /// The queue's seek epoch when the read began. A later seek makes the reading stale.
+    /// The queue's seek epoch when the read began. A later seek makes this value stale.
     epoch: Epoch,
 }
 
-impl Reading<'_> {
+impl StoredOffset<'_> {
     async fn compare(self) {
         let needs_pull = |state: &QueueState| {
             // A queue that is being given up leaves a pending reset to its next owner.
             state.phase() == Phase::Active && self.evidence(state).is_some_and(|it| !it.is_expected)
         };
         if self.queue.read(needs_pull) == Some(true) {
-            // If the broker reports a reset, the resulting seek makes this reading stale.
+            // If the broker reports a reset, the resulting seek makes this value stale.
             ask(self.queue).await;
         }
         let applied = self.queue.update(|state| {

@@ -30,7 +30,7 @@ use crate::{
             fetcher::{Fetcher, QueueSource, Topic},
         },
         long_poll::{MIN_PAUSE, millis},
-        members::{known_filters::KnownFilters, survey},
+        members::{known_filters::KnownFilters, watcher},
         offsets::{position::QueuePosition, store::OffsetFile},
     },
     core::{ClientCore, control_options, registration::member_lists::MemberLists},
@@ -38,7 +38,7 @@ use crate::{
     message::queue::MessageQueue,
     observe::GroupMetrics,
     protocol::{
-        admin::reading::Reading,
+        admin::read_settings::ReadSettings,
         consume::consumer_list::ConsumerGroup,
         heartbeat::{ConsumerData, SubscriptionData},
         json::QueueName,
@@ -136,7 +136,9 @@ impl Member {
         let metrics = topics.iter().map(|topic| GroupMetrics::new(&topic.topic, &topic.group)).collect();
         let fetcher = Fetcher::new(Arc::clone(&client), topics, fetch, QueueSource { queues: None, file });
         let subscribed = fetcher.topics.iter().filter(|topic| !topic.settings.is_optional);
-        let digest = Reading::digest(&Vec::from_iter(subscribed.map(|topic| topic.gate.reading.clone())));
+        let digest = ReadSettings::digest(&Vec::from_iter(
+            subscribed.map(|topic| topic.conflicts.read_settings.clone()),
+        ));
         Ok(Self {
             metrics,
             fetcher,
@@ -248,9 +250,9 @@ impl Member {
 
     /// Keeps the member from taking messages that another member wants. Runs as a
     /// child of the main task.
-    pub(super) async fn survey_members(self: Arc<Self>) {
-        let gates = self.subscribed().map(|topic| &topic.gate).collect();
-        survey::of_member(&self.client, &self.id, &self.lists, &self.known_filters, gates).await;
+    pub(super) async fn watch_members(self: Arc<Self>) {
+        let topics = self.subscribed().map(|topic| &topic.conflicts).collect();
+        watcher::of_member(&self.client, &self.id, &self.lists, &self.known_filters, topics).await;
     }
 
     /// Cancels the remaining handlers when `stop_at` is reached. Runs as a child of the main task.

@@ -63,7 +63,7 @@ pub(super) async fn run(member: Arc<Member>) {
     }
     watchers.spawn(boxed(sampling::run(Arc::clone(&member))));
     watchers.spawn(boxed(Arc::clone(&member).stop_handlers_in_time()));
-    watchers.spawn(boxed(Arc::clone(&member).survey_members()));
+    watchers.spawn(boxed(Arc::clone(&member).watch_members()));
     let mut rebalancer = Rebalancer::new(Arc::clone(&member), updates);
     rebalancer.adopt();
     while let Some(Some(update)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {

@@ -9,14 +9,14 @@ use crate::{
     address::identity::is_ours,
     consumer::{filter::MessageFilter, long_poll::HOLD_INTERVAL},
     message::queue::MessageQueue,
-    protocol::admin::reading::{Conflict, Reading},
+    protocol::admin::read_settings::{Conflict, ReadSettings},
 };
 
 /// Another member, and how it reads the topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
     pub(super) member: String,
-    pub(super) reading: Reading,
+    pub(super) read_settings: ReadSettings,
     pub(super) conflict: Conflict,
 }
 
@@ -40,7 +40,7 @@ impl Claim {
     /// Whether the member may want messages of `queue`. One of another library reports only the queues that
     /// it has at the moment, and may get others in a rebalance.
     pub(super) fn concerns(&self, queue: &MessageQueue) -> bool {
-        !is_ours(&self.member) || self.reading.reads(queue)
+        !is_ours(&self.member) || self.read_settings.reads(queue)
     }
 
     /// How long the claim outlasts its member.
@@ -55,9 +55,9 @@ impl Claim {
 
 impl Claims {
     /// The claims against the consumer that reads as `own`. `None` if there are none.
-    pub(super) fn new(own: &Reading, all: Vec<Claim>) -> Option<Self> {
-        let readings = all.iter().map(|claim| &claim.reading).chain([own]);
-        let filter = match Option::<Vec<_>>::from_iter(readings.map(Reading::tags)) {
+    pub(super) fn new(own: &ReadSettings, all: Vec<Claim>) -> Option<Self> {
+        let settings = all.iter().map(|claim| &claim.read_settings).chain([own]);
+        let filter = match Option::<Vec<_>>::from_iter(settings.map(ReadSettings::tags)) {
             Some(tags) => MessageFilter::tags(BTreeSet::from_iter(tags.into_iter().flatten())),
             None => MessageFilter::All,
         };
@@ -70,8 +70,9 @@ impl Claims {
     }
 
     pub(super) fn on_message(&self, queue: &MessageQueue, tag: Option<&str>) -> Option<&Claim> {
-        let wants = |other: &Reading| other.tags().is_none_or(|tags| tag.is_some_and(|it| tags.contains(it)));
-        self.all.iter().rfind(|claim| claim.concerns(queue) && wants(&claim.reading))
+        let wants =
+            |other: &ReadSettings| other.tags().is_none_or(|tags| tag.is_some_and(|it| tags.contains(it)));
+        self.all.iter().rfind(|claim| claim.concerns(queue) && wants(&claim.read_settings))
     }
 }
 
@@ -90,7 +91,7 @@ impl ClaimHistory {
 }
 
 /// Says why the consumer that reads as `own` waits for the member that reads as `other`.
-pub(crate) fn reason(own: &Reading, other: &Reading, conflict: Conflict) -> String {
+pub(crate) fn reason(own: &ReadSettings, other: &ReadSettings, conflict: Conflict) -> String {
     match conflict {
         Conflict::Filter => format!(
             "its filter `{}` selects messages that `{}` would skip for the whole group",

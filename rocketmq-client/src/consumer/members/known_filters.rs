@@ -8,22 +8,22 @@ use std::collections::VecDeque;
 
 use tokio::sync::watch;
 
-use crate::{address::identity::digest_in, protocol::admin::reading::Reading};
+use crate::{address::identity::digest_in, protocol::admin::read_settings::ReadSettings};
 
 /// The most recently found subscriptions of one group.
 #[derive(Debug, Default)]
 pub(crate) struct KnownFilters(watch::Sender<ByDigest>);
 
-type ByDigest = VecDeque<(u64, Vec<Reading>)>;
+type ByDigest = VecDeque<(u64, Vec<ReadSettings>)>;
 
 impl KnownFilters {
     /// Adds all the subscriptions of one member.
-    pub(crate) fn add(&self, readings: &[Reading]) {
-        let digest = Reading::digest(readings);
+    pub(crate) fn add(&self, settings: &[ReadSettings]) {
+        let digest = ReadSettings::digest(settings);
         self.0.send_if_modified(|known| {
             let is_new = known.iter().all(|(other, _)| *other != digest);
             if is_new {
-                known.push_front((digest, readings.to_vec()));
+                known.push_front((digest, settings.to_vec()));
                 known.truncate(MAX_DIGESTS);
             }
             is_new
@@ -31,9 +31,9 @@ impl KnownFilters {
     }
 
     /// The subscriptions of the member `id`, if they are known.
-    pub(super) fn of_member(&self, id: &str) -> Option<Vec<Reading>> {
+    pub(super) fn of_member(&self, id: &str) -> Option<Vec<ReadSettings>> {
         let digest = digest_in(id)?;
-        self.0.borrow().iter().find(|(known, _)| *known == digest).map(|(_, readings)| readings.clone())
+        self.0.borrow().iter().find(|(known, _)| *known == digest).map(|(_, settings)| settings.clone())
     }
 
     /// Returns a receiver that is notified when subscriptions are added.

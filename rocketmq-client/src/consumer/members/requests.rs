@@ -10,7 +10,7 @@ use crate::{
     core::ClientCore,
     error::operation::OperationError,
     protocol::{
-        admin::{reading::Reading, running_info::GetRunningInfo},
+        admin::{read_settings::ReadSettings, running_info::GetRunningInfo},
         code,
         consume::consumer_list::ConsumerGroup,
         operation::{self, Operation, exchange},
@@ -37,7 +37,7 @@ pub(crate) async fn ask(
     server: &Peer,
     group: &str,
     id: &str,
-) -> Result<Vec<Reading>, NoAnswer> {
+) -> Result<Vec<ReadSettings>, NoAnswer> {
     let request = GetRunningInfo { group: &client.routes.namespace().qualify(group), client_id: id };
     let mut options = optional_call();
     options.deadline = RequestDeadline::after(QUESTION_TIMEOUT);
@@ -48,7 +48,7 @@ pub(crate) async fn ask(
         return Err(NoAnswer::Empty);
     }
     // A report that cannot be parsed proves nothing, and the next one would be no different.
-    Ok(info.map(|info| Reading::reported(id, &info)).unwrap_or_default())
+    Ok(info.map(|info| ReadSettings::reported(id, &info)).unwrap_or_default())
 }
 
 /// Why a question has brought no answer.

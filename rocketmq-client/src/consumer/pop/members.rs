@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::poller::Poller;
 use crate::{
-    consumer::members::{gate::Gate, survey},
+    consumer::members::{conflicts::TopicConflicts, watcher},
     core::{ClientCore, registration::subscriptions::Subscription},
     runtime::tasks::RestartableTask,
 };
@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct MemberTask {
     client: Arc<ClientCore>,
     subscription: Arc<Subscription>,
-    gate: Arc<Gate>,
+    conflicts: Arc<TopicConflicts>,
     closing: CancellationToken,
     task: RestartableTask,
 }
@@ -27,7 +27,7 @@ impl MemberTask {
         Self {
             client: Arc::clone(client),
             subscription: Arc::clone(subscription),
-            gate: Arc::clone(&poller.gate),
+            conflicts: Arc::clone(&poller.conflicts),
             closing: poller.closing.clone(),
             task: RestartableTask::default(),
         }
@@ -36,15 +36,15 @@ impl MemberTask {
     /// Waits until the consumer knows whether it has to wait for another member, or until `deadline`. Cancel
     /// safe.
     pub(super) async fn decided(self: &Arc<Self>, deadline: Instant) {
-        if self.gate.may_wait {
+        if self.conflicts.may_wait {
             self.ensure_running();
-            _ = timeout_at(deadline, self.gate.decided()).await;
+            _ = timeout_at(deadline, self.conflicts.decided()).await;
         }
     }
 
     /// Starts the task, and restarts it if the runtime of an earlier `start` shuts down.
     pub(super) async fn keep_running(self: Arc<Self>) {
-        if self.gate.may_wait {
+        if self.conflicts.may_wait {
             self.task.keep_running(|| self.ensure_running()).await;
         }
     }
@@ -53,7 +53,7 @@ impl MemberTask {
         self.client.tasks.ensure_running(&self.task, || {
             let this = Arc::clone(self);
             async move {
-                let watch = survey::of_subscription(&this.client, &this.subscription, &this.gate);
+                let watch = watcher::of_subscription(&this.client, &this.subscription, &this.conflicts);
                 this.closing.run_until_cancelled(watch).await;
             }
         });

@@ -41,7 +41,7 @@ use crate::{
         error::ReceiveError,
         flow::window::{Credit, Window},
         long_poll::{HOLD_INTERVAL, MAX_BATCH, millis, options_with, warn_if_queued},
-        members::gate::Gate,
+        members::conflicts::TopicConflicts,
         settings::ConsumerSettings,
         status::monitor::{SourceMonitor, TopicMonitor},
     },
@@ -68,7 +68,7 @@ use crate::{
 pub(super) struct Poller {
     pub(super) settler: Arc<Settler>,
     pub(super) monitor: TopicMonitor,
-    pub(super) gate: Arc<Gate>,
+    pub(super) conflicts: Arc<TopicConflicts>,
     pub(super) tasks: BackgroundTasks,
     /// The tasks that receive messages, or return them to their brokers.
     pub(super) running: TaskTracker,
@@ -126,7 +126,7 @@ impl Poller {
         credit: &Credit<'_, LeaseBuffer>,
     ) -> Result<Popped, ReceiveError> {
         let start = poll.starts.position(poll.monitor, poll.peer).await?;
-        poll.starts.rewind(poll.monitor, poll.peer, self.gate.pulls_seen()).await?;
+        poll.starts.rewind(poll.monitor, poll.peer, self.conflicts.pulls_seen()).await?;
         poll.monitor.positioned();
         match self.pop(poll, start, credit).await {
             Ok(popped) => Ok(popped),

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use crate::{
     compatibility::Feature,
     core::registration::subscriptions::Sharing,
-    protocol::{admin::reading::ReadMethod, consume::pop::PopRequest, route::TopicRoute},
+    protocol::{admin::read_settings::ReadMethod, consume::pop::PopRequest, route::TopicRoute},
 };
 
 /// The order in which messages are received.

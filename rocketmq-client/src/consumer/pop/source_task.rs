@@ -93,11 +93,11 @@ impl Poller {
                 poll_time: monitor.poll_time(usual),
                 messages: credit.messages.max(ordered.as_ref().map_or(0, OrderedQueue::prefetch)),
             };
-            let received = if self.gate.is_open() {
+            let received = if self.conflicts.allows_requests() {
                 self.receive(request, credit, &mut backlog, ordered.as_mut()).await
             } else {
                 drop(credit);
-                boxed(self.wait_at_gate(request)).await.map(|()| Duration::ZERO)
+                boxed(self.wait_for_members(request)).await.map(|()| Duration::ZERO)
             };
             let pause = match received {
                 Ok(interval) => {
@@ -123,10 +123,10 @@ impl Poller {
 
     /// Waits while polls would take messages from another member, or until the consumer closes. The start
     /// position is fixed first, so that the consumer is ready.
-    async fn wait_at_gate(&self, poll: Poll<'_>) -> Result<(), ReceiveError> {
+    async fn wait_for_members(&self, poll: Poll<'_>) -> Result<(), ReceiveError> {
         poll.starts.position(poll.monitor, poll.peer).await?;
         poll.monitor.positioned();
-        self.closing.run_until_cancelled(self.gate.pass(poll.monitor)).await;
+        self.closing.run_until_cancelled(self.conflicts.wait_until_allowed(poll.monitor)).await;
         Ok(())
     }
 
@@ -281,7 +281,7 @@ impl Poller {
             // The requests in flight cover the broker's backlog.
             return None;
         }
-        if poll.source.is_ordered() || self.closing.is_cancelled() || !self.gate.is_open() {
+        if poll.source.is_ordered() || self.closing.is_cancelled() || !self.conflicts.allows_requests() {
             return None;
         }
         if settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer {

@@ -59,7 +59,7 @@ pub(super) struct BrokerStarts {
     order: DeliveryOrder,
     /// The position for the requests to each broker, once its offsets are prepared.
     positions: Mutex<HashMap<Arc<str>, Arc<OnceCell<StartPosition>>>>,
-    /// For each broker, the gate's `pulls_seen` at the last rewind.
+    /// For each broker, `TopicConflicts::pulls_seen` at the last rewind.
     rewound: Mutex<HashMap<Arc<str>, u64>>,
 }
 

@@ -25,7 +25,7 @@ use crate::{
             load, puller, resets,
         },
         long_poll::MAX_BATCH,
-        members::survey,
+        members::watcher,
         offsets::stranded::OwnRetries,
         route_watcher::RouteWatcher,
     },
@@ -65,7 +65,11 @@ pub(super) async fn run(shared: Arc<PullShared>) {
             assign_all(&shared, &mut tasks),
             follow_resets(&shared),
             warn_of_dropped(fetcher),
-            boxed(survey::of_subscription(&fetcher.client, &shared.subscription, &fetcher.topics[0].gate)),
+            boxed(watcher::of_subscription(
+                &fetcher.client,
+                &shared.subscription,
+                &fetcher.topics[0].conflicts
+            )),
             boxed(load::run(fetcher, OwnRetries::None, || false))
         )
     };

@@ -18,7 +18,7 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     observe::load::SharedLoad,
     protocol::{
-        admin::{reading::Reading, running_info::RunningInfo},
+        admin::{read_settings::ReadSettings, running_info::RunningInfo},
         heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
@@ -46,7 +46,7 @@ pub(crate) struct Subscription {
     created: SystemTime,
     load: OnceLock<SharedLoad>,
     /// What the other members are told about the consumer. `None` if it does not affect them.
-    reading: Option<Reading>,
+    read_settings: Option<ReadSettings>,
     /// The members of the group, as the brokers of the topic have listed them.
     pub(crate) members: MemberLists,
 }
@@ -80,18 +80,18 @@ impl Subscription {
             was_reset: Notify::new(),
             created: wall_clock(),
             load: OnceLock::new(),
-            reading: None,
+            read_settings: None,
             members: MemberLists::default(),
         }
     }
 
-    pub(crate) fn with_reading(self, reading: Option<Reading>) -> Self {
-        Self { reading, ..self }
+    pub(crate) fn with_read_settings(self, read_settings: Option<ReadSettings>) -> Self {
+        Self { read_settings, ..self }
     }
 
     /// How the consumer reads, unless it is closed.
-    fn reading(&self) -> Option<&Reading> {
-        self.reading.as_ref().filter(|_| !self.is_closed.load(Relaxed))
+    fn read_settings(&self) -> Option<&ReadSettings> {
+        self.read_settings.as_ref().filter(|_| !self.is_closed.load(Relaxed))
     }
 
     /// Makes `load` a part of the running info of the group.
@@ -158,8 +158,8 @@ impl Subscriptions {
     }
 
     /// How the open consumers of `group` read.
-    pub(crate) fn readings(&self, group: &str) -> Vec<Reading> {
-        self.of_group(group).iter().filter_map(|subscription| subscription.reading().cloned()).collect()
+    pub(crate) fn read_settings(&self, group: &str) -> Vec<ReadSettings> {
+        self.of_group(group).iter().filter_map(|subscription| subscription.read_settings().cloned()).collect()
     }
 
     pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
@@ -201,7 +201,7 @@ impl Subscriptions {
         let mut consumers = self.0.borrow().clone();
         consumers.retain(|it| namespace.qualify(&it.group) == group);
         let mut info = RunningInfo::new(registered, consumers.first()?.created);
-        Reading::report(consumers.iter().filter_map(|it| it.reading()), &mut info);
+        ReadSettings::report(consumers.iter().filter_map(|it| it.read_settings()), &mut info);
         let loads = Vec::from_iter(
             consumers.iter().filter_map(|it| Some((&it.topic, it.load.get()?.lock().clone()))),
         );

@@ -124,7 +124,7 @@ enum Recommit {
     Due,
 }
 
-/// The offset that a reading after an outage must exceed to show another consumer's progress.
+/// The offset that the stored one must exceed after an outage to show another consumer's progress.
 #[derive(Clone, Copy, Debug, Default)]
 enum Highest {
     /// No offset was seen yet, so there is nothing to compare with.
@@ -418,7 +418,7 @@ impl StoredOffset {
         if now < start.until { Some(start.offset) } else { None }
     }
 
-    /// Whether `offset`, as the first reading after an outage, shows that another consumer has made progress
+    /// Whether `offset`, as the first one read after an outage, shows that another consumer has made progress
     /// meanwhile.
     pub(crate) fn is_from_substitute(&self, offset: i64) -> bool {
         match self.highest {

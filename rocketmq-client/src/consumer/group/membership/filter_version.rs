@@ -17,10 +17,10 @@ use crate::{
     address::identity::{digest_in, is_ours},
     consumer::{
         group::member::{Member, Presence},
-        members::gate::Gate,
+        members::conflicts::TopicConflicts,
     },
     protocol::{
-        admin::{consumer_connections::ConsumerConnections, reading::Reading},
+        admin::{consumer_connections::ConsumerConnections, read_settings::ReadSettings},
         heartbeat::ConsumerData,
     },
 };
@@ -31,7 +31,7 @@ pub(super) struct FilterVersion {
     /// `None` if the server has never listed a member of another library.
     other_library: Option<Presence>,
     /// The stored filters, if they are those of a listed member. Otherwise empty.
-    stored: Vec<Reading>,
+    stored: Vec<ReadSettings>,
     /// The highest version of the stored filters.
     stored_version: i64,
 }
@@ -48,16 +48,16 @@ impl FilterVersion {
 
     /// Records what the server has stored for the `group`. Returns the filters if they are those of a listed
     /// member.
-    pub(super) fn record(&mut self, group: &ConsumerConnections) -> Option<&[Reading]> {
+    pub(super) fn record(&mut self, group: &ConsumerConnections) -> Option<&[ReadSettings]> {
         let filters = || group.subscription_table.values();
-        self.stored = filters().map(Reading::registered).collect();
+        self.stored = filters().map(ReadSettings::registered).collect();
         self.stored_version = filters().map(|data| data.sub_version).max().unwrap_or(0);
         self.forget_unless_listed(&group.member_ids());
         (!self.stored.is_empty()).then_some(&self.stored)
     }
 
     fn forget_unless_listed(&mut self, members: &[String]) {
-        let digest = Some(Reading::digest(&self.stored));
+        let digest = Some(ReadSettings::digest(&self.stored));
         if members.iter().all(|id| digest_in(id) != digest) {
             self.stored.clear();
         }
@@ -65,14 +65,14 @@ impl FilterVersion {
 
     /// The registration for the next heartbeat of `member`.
     pub(super) fn registration(&self, member: &Member) -> ConsumerData {
-        let gates = || member.subscribed().map(|topic| &topic.gate);
-        let pairs = || gates().flat_map(|gate| self.stored.iter().map(|stored| (&gate.reading, stored)));
+        let topics = || member.subscribed().map(|topic| &topic.conflicts);
+        let pairs = || topics().flat_map(|it| self.stored.iter().map(|stored| (&it.read_settings, stored)));
         let has_other_library = self.other_library.is_some_and(|presence| match presence {
             Presence::Listed => true,
             Presence::MissingSince(since) => since.elapsed() < RETURN_OF_OTHER_LIBRARY,
         });
-        let wants_less =
-            gates().any(Gate::has_claims) || pairs().any(|(own, stored)| own.conflict(stored).is_some());
+        let wants_less = topics().any(TopicConflicts::has_claims)
+            || pairs().any(|(own, stored)| own.conflict(stored).is_some());
         let wants_more = pairs().any(|(own, stored)| stored.conflict(own).is_some());
         let mut data = member.consumer_data();
         for subscription in &mut data.subscription_data_set {

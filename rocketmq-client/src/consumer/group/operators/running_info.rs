@@ -12,7 +12,7 @@ use crate::{
         long_poll::millis,
     },
     protocol::admin::{
-        reading::Reading,
+        read_settings::ReadSettings,
         running_info::{MemberOffsets, QueueProgress, REPORTS_RESETS, RunningInfo, awaited_key, reset_key},
     },
     runtime::system::unix_time,
@@ -47,7 +47,7 @@ pub(super) fn running_info(member: &Member) -> RunningInfo {
     info.set("orderedBy", order);
     info.set("runningHandlers", member.fetcher.deliveries.handlers.len());
     info.set(REPORTS_RESETS, true);
-    Reading::report(member.subscribed().map(|topic| &topic.gate.reading), &mut info);
+    ReadSettings::report(member.subscribed().map(|topic| &topic.conflicts.read_settings), &mut info);
     for (queue, reset) in of_queues(member, |queue| Some((member.queue_name(&queue.name), queue.last_reset?)))
     {
         info.set(reset_key(&queue), format!("{},{}", reset.offset, reset.at.elapsed().as_millis()));

@@ -1,16 +1,24 @@
-//! The task that finds out how the other members of a group read, and tells each topic's [`Gate`] from which
-//! of them the consumer would take messages.
+//! The task that finds out how the other members of a group read, so that this consumer can wait instead of
+//! taking their messages.
 //!
-//! A member's answer is one [`Reading`] for each of its topics: the filter, the queues, and whether it pulls.
-//! A question can hold a thread of the broker for 10 s, so they are rationed:
+//! Members cannot reach each other directly. A *question* is a request for a member's running info, which a
+//! broker forwards. The *answer* has the member's [`ReadSettings`] for each of its topics: the filter, the
+//! queues, and whether it pulls. If this consumer would take messages from that member, the member has a
+//! [`Claim`] on the topic. The task hands the claims to the topic's [`TopicConflicts`], where the tasks that
+//! request messages wait.
 //!
-//! | rule | |
-//! |---|---|
-//! | One at a time | The next question begins when the broker has responded to the last. |
-//! | Known digests | A group member does not ask one whose id has its own digest, or one of the [`KnownFilters`]. |
-//! | First questions | Any other member is asked as soon as it is listed. |
-//! | Repeated questions | They share one backoff, so their rate does not depend on the size of the group. They go first to the members whose answer is *in doubt*: it is missing, it conflicts, or it does not show yet whether the member pulls. |
-//! | After a silence | All silent members are left alone for a minute, so that a new one seldom waits behind them. A consumer without a filter asks nobody for that minute. One with a filter goes on, or it would skip a live member's tags. |
+//! A question to a frozen member holds a thread of the broker for 10 s, so questions are limited:
+//!
+//! - Only one is in flight at a time.
+//! - The id of a `GroupConsumer` contains a digest of its subscriptions. One such member does not ask another
+//!   whose digest is its own, or is among the [`KnownFilters`].
+//! - Any other member is asked as soon as it is listed.
+//! - Repeated questions share one backoff, so their rate does not depend on the size of the group. They go
+//!   first to the members whose answer is *in doubt*: it is missing, it conflicts, or it does not show yet
+//!   whether the member pulls.
+//! - When a question gets no response, all such *silent* members are left alone for a minute, so that a new
+//!   member seldom waits behind them. A consumer without a filter asks nobody for that minute. One with a
+//!   filter goes on, or it would skip a live member's tags.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -20,7 +28,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     claims::{Claim, ClaimHistory},
-    gate::Gate,
+    conflicts::TopicConflicts,
     known_filters::KnownFilters,
     requests::{self, NoAnswer},
 };
@@ -31,7 +39,7 @@ use crate::{
         ClientCore,
         registration::{member_lists::MemberLists, subscriptions::Subscription},
     },
-    protocol::admin::reading::{ReadMethod, Reading},
+    protocol::admin::read_settings::{ReadMethod, ReadSettings},
     runtime::{
         futures::{BoxFuture, boxed, join_all},
         time::exponential,
@@ -39,16 +47,16 @@ use crate::{
 };
 
 /// Watches the other members for the group member `id`, which reads the member lists itself. Returns only if
-/// no member could make it wait at one of its `gates`.
+/// no member could make it wait in one of its `topics`.
 pub(crate) async fn of_member(
     client: &ClientCore,
     id: &str,
     lists: &MemberLists,
     known: &KnownFilters,
-    gates: Vec<&Gate>,
+    topics: Vec<&TopicConflicts>,
 ) {
-    let gates = gates.into_iter().filter(|gate| gate.may_wait);
-    let topics = Vec::from_iter(gates.map(|gate| (gate, ClaimHistory::default())));
+    let topics = topics.into_iter().filter(|topic| topic.may_wait);
+    let topics = Vec::from_iter(topics.map(|topic| (topic, ClaimHistory::default())));
     let Some(&(first, _)) = topics.first() else { return };
     let watch = MemberWatch {
         client,
@@ -66,29 +74,34 @@ pub(crate) async fn of_member(
 }
 
 /// Watches the other members for a pull or POP consumer. Returns only if none could make it wait.
-pub(crate) async fn of_subscription(client: &ClientCore, subscription: &Subscription, gate: &Gate) {
-    if gate.may_wait {
+pub(crate) async fn of_subscription(
+    client: &ClientCore,
+    subscription: &Subscription,
+    conflicts: &TopicConflicts,
+) {
+    if conflicts.may_wait {
         let (lists, known) = (&subscription.members, &KnownFilters::default());
         let id = client.registration.client_id();
         tokio::join!(
-            of_member(client, id, lists, known, vec![gate]),
-            list_while_awaited(client, lists, gate)
+            of_member(client, id, lists, known, vec![conflicts]),
+            list_while_awaited(client, lists, conflicts)
         );
     }
 }
 
-/// Reads the member lists while a task waits at `gate`. Otherwise the client reads them only for its
-/// heartbeats, and after a notification, which it does not get beside members that divide the queues.
-async fn list_while_awaited(client: &ClientCore, lists: &MemberLists, gate: &Gate) {
-    let settings = &gate.monitor.settings;
+/// Reads the member lists while a task waits for other members. Otherwise the client reads them only for its
+/// heartbeats and after a notification of a change. It gets none while it stays unregistered because the
+/// group has members that divide the queues.
+async fn list_while_awaited(client: &ClientCore, lists: &MemberLists, conflicts: &TopicConflicts) {
+    let settings = &conflicts.monitor.settings;
     let list = async |server: Peer| {
         lists.record_result(&server, &requests::list(client, &server, &settings.group).await);
     };
     loop {
-        gate.awaited.notified().await;
+        conflicts.awaited.notified().await;
         let mut pauses = POLL_PAUSES;
-        while !gate.is_decided() || gate.is_waiting() {
-            if gate.is_waiting() || !lists.is_known() {
+        while !conflicts.is_decided() || conflicts.is_waiting() {
+            if conflicts.is_waiting() || !lists.is_known() {
                 join_all(client.routes.brokers(&settings.topic).into_iter().map(|broker| list(broker.peer)))
                     .await;
             }
@@ -105,8 +118,8 @@ struct MemberWatch<'a> {
     lists: &'a MemberLists,
     known: &'a KnownFilters,
     /// The topics in which another member could make the consumer wait.
-    topics: Vec<(&'a Gate, ClaimHistory)>,
-    /// The other members by id, without those that have the consumer's own digest.
+    topics: Vec<(&'a TopicConflicts, ClaimHistory)>,
+    /// The other members by id, without those whose subscriptions equal the consumer's own.
     members: BTreeMap<String, OtherMember>,
     /// The number of repeated questions since a new member's answer was last in doubt.
     repeats: u32,
@@ -121,7 +134,7 @@ struct OtherMember {
     server: Peer,
     first_listed: Instant,
     /// Its last answer. A failed question does not erase it.
-    readings: Option<Vec<Reading>>,
+    answer: Option<Vec<ReadSettings>>,
     questions: u32,
     /// Whether its last question got no response.
     is_silent: bool,
@@ -130,7 +143,7 @@ struct OtherMember {
 }
 
 /// A question in flight. It returns the member's id with the answer.
-type Question<'a> = BoxFuture<'a, (String, Result<Vec<Reading>, NoAnswer>)>;
+type Question<'a> = BoxFuture<'a, (String, Result<Vec<ReadSettings>, NoAnswer>)>;
 
 impl<'a> MemberWatch<'a> {
     async fn run(mut self) {
@@ -140,12 +153,12 @@ impl<'a> MemberWatch<'a> {
         let mut question = None;
         loop {
             self.update_members();
-            self.update_gates();
+            self.update_claims();
             if question.is_none() && Instant::now() >= self.next_question_at() {
                 question = self.next_question();
             }
             let next_question = question.is_none().then(|| self.next_question_at());
-            let tick = self.gates().any(Gate::has_claims).then(|| Instant::now() + CLAIM_TICK);
+            let tick = self.conflicts().any(TopicConflicts::has_claims).then(|| Instant::now() + CLAIM_TICK);
             let timer = next_question.into_iter().chain(tick).min().map(sleep_until);
             tokio::select! {
                 biased;
@@ -161,8 +174,8 @@ impl<'a> MemberWatch<'a> {
         }
     }
 
-    fn gates(&self) -> impl Iterator<Item = &'a Gate> {
-        self.topics.iter().map(|(gate, _)| *gate)
+    fn conflicts(&self) -> impl Iterator<Item = &'a TopicConflicts> {
+        self.topics.iter().map(|(topic, _)| *topic)
     }
 
     fn update_members(&mut self) {
@@ -174,42 +187,43 @@ impl<'a> MemberWatch<'a> {
             let new = OtherMember {
                 server: server.clone(),
                 first_listed: now,
-                readings: None,
+                answer: None,
                 questions: 0,
                 is_silent: false,
                 due: now,
             };
             self.members.entry(id).or_insert(new).server = server;
         }
-        for (id, member) in self.members.iter_mut().filter(|(_, it)| it.readings.is_none()) {
-            member.readings = self.known.of_member(id);
+        for (id, member) in self.members.iter_mut().filter(|(_, it)| it.answer.is_none()) {
+            member.answer = self.known.of_member(id);
         }
     }
 
-    /// Gives each gate its claims, and lets a starting consumer read once no first question is due.
-    fn update_gates(&mut self) {
+    /// Gives each topic its claims. Lets a starting consumer read once every member is known or has been
+    /// asked, or while no question may be sent.
+    fn update_claims(&mut self) {
         let knows_all = self.lists.is_known() && self.newcomer().is_none();
         // The client's own pull and POP consumers are listed as one member, and need no question.
-        let local = self.client.registration.subscriptions.readings(self.group);
+        let local = self.client.registration.subscriptions.read_settings(self.group);
         let remote =
-            self.members.iter().flat_map(|(id, it)| it.readings.iter().flatten().map(move |it| (&**id, it)));
-        let others = Vec::from_iter(remote.chain(local.iter().map(|reading| (self.id, reading))));
-        for (gate, history) in &mut self.topics {
+            self.members.iter().flat_map(|(id, it)| it.answer.iter().flatten().map(move |it| (&**id, it)));
+        let others = Vec::from_iter(remote.chain(local.iter().map(|it| (self.id, it))));
+        for (conflicts, history) in &mut self.topics {
             let claims = others.iter().filter_map(|&(id, other)| {
-                let conflict = gate.reading.conflict(other)?;
-                Some(Claim { member: id.into(), reading: other.clone(), conflict })
+                let conflict = conflicts.read_settings.conflict(other)?;
+                Some(Claim { member: id.into(), read_settings: other.clone(), conflict })
             });
-            gate.set_claims(history.update(claims.collect(), knows_all));
+            conflicts.set_claims(history.update(claims.collect(), knows_all));
             if knows_all || Instant::now() < self.quiet_until {
-                gate.set_decided();
+                conflicts.set_decided();
             }
         }
     }
 
-    /// The member that gets the next first question. The newest is the most likely to be alive, and one that
+    /// The next member that has never been asked. The newest is the most likely to be alive, and one that
     /// divides the queues is the most likely to pull.
     fn newcomer(&self) -> Option<&String> {
-        let unknown = self.members.iter().filter(|(_, it)| it.questions == 0 && it.readings.is_none());
+        let unknown = self.members.iter().filter(|(_, it)| it.questions == 0 && it.answer.is_none());
         unknown.min_by_key(|(id, it)| Reverse((it.first_listed, takes_a_share(id)))).map(|(id, _)| id)
     }
 
@@ -220,7 +234,8 @@ impl<'a> MemberWatch<'a> {
 
     /// The time between two repeated questions.
     fn pause(&self) -> Duration {
-        let max = if self.gates().any(Gate::is_waiting) { MAX_WAITING_PAUSE } else { MAX_PAUSE };
+        let max =
+            if self.conflicts().any(TopicConflicts::is_waiting) { MAX_WAITING_PAUSE } else { MAX_PAUSE };
         exponential(FIRST_PAUSE, self.repeats.saturating_add(1)).min(max)
     }
 
@@ -253,34 +268,34 @@ impl<'a> MemberWatch<'a> {
     }
 
     fn is_in_doubt(&self, id: &str, member: &OtherMember) -> bool {
-        let Some(readings) = &member.readings else { return true };
-        let matters = |own: &Reading, other: &Reading| {
+        let Some(answer) = &member.answer else { return true };
+        let matters = |own: &ReadSettings, other: &ReadSettings| {
             let may_pull = own.method == ReadMethod::Pop
                 && matches!(other.method, ReadMethod::AssignedPop | ReadMethod::Unknown);
             own.conflict(other).is_some() || (may_pull && own.shares_queues(other))
         };
         member.may_change(id)
-            && self.gates().any(|gate| readings.iter().any(|other| matters(&gate.reading, other)))
+            && self.conflicts().any(|topic| answer.iter().any(|other| matters(&topic.read_settings, other)))
     }
 
     /// Records the end of a question to the member `id`.
-    fn record(&mut self, id: &str, answer: Result<Vec<Reading>, NoAnswer>) {
+    fn record(&mut self, id: &str, answer: Result<Vec<ReadSettings>, NoAnswer>) {
         self.asked = Instant::now();
         let is_silent = matches!(answer, Err(NoAnswer::Frozen | NoAnswer::Ignored));
         let due = if is_silent { self.asked + SILENCE_PAUSE } else { self.asked };
         for member in self.members.values_mut().filter(|it| is_silent && it.is_silent) {
             member.due = due;
         }
-        if self.gates().all(|gate| gate.reading.takes_all()) {
+        if self.conflicts().all(|topic| topic.read_settings.takes_all()) {
             self.quiet_until = due;
         }
         match &answer {
             // The digest omits the poll time, which matters to a POP consumer.
-            Ok(readings) if digest_in(self.id).and(digest_in(id)).is_some() => self.known.add(readings),
+            Ok(answer) if digest_in(self.id).and(digest_in(id)).is_some() => self.known.add(answer),
             Ok(_) => {}
             Err(error) => {
                 if matches!(error, NoAnswer::Frozen) {
-                    self.gates().for_each(Gate::record_frozen_member);
+                    self.conflicts().for_each(TopicConflicts::record_frozen_member);
                 }
                 tracing::debug!(group = self.group, member = %Excerpt::text(id), %error, "a member cannot be asked");
             }
@@ -290,9 +305,9 @@ impl<'a> MemberWatch<'a> {
         member.questions = member.questions.saturating_add(1);
         member.is_silent = is_silent;
         member.due = due;
-        if let Ok(readings) = answer {
-            self.topics.iter().for_each(|(gate, _)| warn_of_incomparable(gate, id, member, &readings));
-            member.readings = Some(readings);
+        if let Ok(answer) = answer {
+            self.topics.iter().for_each(|(topic, _)| warn_of_incomparable(topic, id, member, &answer));
+            member.answer = Some(answer);
         }
         if member.questions == 1 && self.is_in_doubt(id, &self.members[id]) {
             self.repeats = 0;
@@ -303,17 +318,17 @@ impl<'a> MemberWatch<'a> {
 impl OtherMember {
     /// Whether another question may bring news. A `GroupConsumer` gets a new id with each new subscription.
     fn may_change(&self, id: &str) -> bool {
-        self.readings.is_none() || !hands_over(id)
+        self.answer.is_none() || !hands_over(id)
     }
 }
 
 /// Warns of each filter in the answer of `member` that differs from the consumer's without proving a
 /// conflict.
-fn warn_of_incomparable(gate: &Gate, id: &str, member: &OtherMember, answer: &[Reading]) {
-    let settings = &gate.monitor.settings;
+fn warn_of_incomparable(conflicts: &TopicConflicts, id: &str, member: &OtherMember, answer: &[ReadSettings]) {
+    let settings = &conflicts.monitor.settings;
     let (group, peer) = (&settings.group, &member.server);
-    for other in answer.iter().filter(|other| gate.reading.is_incomparable(other)) {
-        let [theirs, ours] = [other, &gate.reading].map(|reading| Excerpt::text(&reading.expression));
+    for other in answer.iter().filter(|other| conflicts.read_settings.is_incomparable(other)) {
+        let [theirs, ours] = [other, &conflicts.read_settings].map(|it| Excerpt::text(&it.expression));
         let difference =
             format!("its filter of {} is `{theirs}`, that of this member `{ours}`", settings.topic);
         if settings.log.is_due(&format!("{group} {difference}")) {

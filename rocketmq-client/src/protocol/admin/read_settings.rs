@@ -16,7 +16,7 @@ use crate::{
 /// How one consumer reads one topic. Other versions of this crate rely on the JSON form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Reading {
+pub(crate) struct ReadSettings {
     /// The name of the topic, including the namespace.
     pub(crate) topic: String,
     /// The language of the filter.
@@ -55,21 +55,21 @@ pub(crate) enum Conflict {
     Pulls(Duration),
 }
 
-impl Reading {
-    /// Adds `readings` to the running info of a member of this crate.
-    pub(crate) fn report<'a>(readings: impl Iterator<Item = &'a Self>, info: &mut RunningInfo) {
-        let json = serde_json::to_string(&Vec::from_iter(readings)).expect("a reading has no map");
-        info.set(READINGS, json);
+impl ReadSettings {
+    /// Adds `settings` to the running info of a member of this crate.
+    pub(crate) fn report<'a>(settings: impl Iterator<Item = &'a Self>, info: &mut RunningInfo) {
+        let json = serde_json::to_string(&Vec::from_iter(settings)).expect("the settings have no map");
+        info.set(PROPERTY, json);
     }
 
     /// What the running info of the member `id` proves about its consumers.
     pub(crate) fn reported(id: &str, info: &RunningInfo) -> Vec<Self> {
-        if let Some(readings) = info.get(READINGS).and_then(|json| serde_json::from_str(json).ok()) {
-            return readings;
+        if let Some(settings) = info.get(PROPERTY).and_then(|json| serde_json::from_str(json).ok()) {
+            return settings;
         }
         let pops = info.mq_pop_table.as_object().is_some_and(|queues| !queues.is_empty());
         let unless_pulls = if pops { ReadMethod::AssignedPop } else { ReadMethod::Unknown };
-        let reading = |topic: &str, expression_type: &str, expression: &str| {
+        let of_topic = |topic: &str, expression_type: &str, expression: &str| {
             let owned = info.mq_table.0.keys().filter(|queue| queue.topic == topic);
             let owned = BTreeSet::from_iter(owned.map(|queue| (queue.broker_name.clone(), queue.queue_id)));
             let pulls = !owned.is_empty() || hands_over(id);
@@ -88,16 +88,16 @@ impl Reading {
             }
         };
         let subscribed = info.subscription_set.iter().filter(|data| !data.class_filter_mode);
-        let mut readings = Vec::from_iter(
-            subscribed.map(|data| reading(&data.topic, &data.expression_type, &data.sub_string)),
+        let mut settings = Vec::from_iter(
+            subscribed.map(|data| of_topic(&data.topic, &data.expression_type, &data.sub_string)),
         );
         for queue in info.mq_table.0.keys() {
             // Java's lite pull consumer reports no subscription for queues that its application has assigned.
-            if !readings.iter().any(|known| known.topic == queue.topic) {
-                readings.push(reading(&queue.topic, UNKNOWN_FILTER, ""));
+            if !settings.iter().any(|known| known.topic == queue.topic) {
+                settings.push(of_topic(&queue.topic, UNKNOWN_FILTER, ""));
             }
         }
-        readings
+        settings
     }
 
     /// How a member that divides the queues reads, if it has registered `data`.
@@ -115,10 +115,10 @@ impl Reading {
 
     /// The digest of a member's subscriptions: their topics, the meaning of their filters, and whether it
     /// broadcasts. It omits the retry topic. Other versions of this crate rely on the algorithm.
-    pub(crate) fn digest(readings: &[Self]) -> u64 {
-        let subscribed = readings.iter().filter(|it| !it.topic.starts_with(RETRY_PREFIX));
+    pub(crate) fn digest(settings: &[Self]) -> u64 {
+        let subscribed = settings.iter().filter(|it| !it.topic.starts_with(RETRY_PREFIX));
         let filters = BTreeSet::from_iter(subscribed.map(|it| (&it.topic, it.filter())));
-        let json = serde_json::to_vec(&(readings.iter().any(|it| it.is_broadcast), filters));
+        let json = serde_json::to_vec(&(settings.iter().any(|it| it.is_broadcast), filters));
         let hash = Md5::digest(json.expect("a filter has no map"));
         u64::from_be_bytes(std::array::from_fn(|index| hash[index]))
     }
@@ -194,8 +194,8 @@ impl Reading {
     }
 }
 
-/// The property in which a member of this crate lists its readings, as JSON. Other versions rely on it.
-const READINGS: &str = "readings";
+/// The property in which a member of this crate lists these settings, as JSON. Other versions rely on it.
+const PROPERTY: &str = "readings";
 /// The language of a filter that a member does not report.
 const UNKNOWN_FILTER: &str = "unknown";
 /// The longest poll time of this crate. The consumers of Java and Go use 15 or 20 s.
@@ -214,7 +214,7 @@ mod tests {
         {
             let json = format!(r#"{{"mqPopTable":{table},"subscriptionSet":[{{"topic":"t"}}]}}"#);
             let info = RunningInfo::parse(json.as_bytes()).unwrap();
-            assert_eq!(Reading::reported("java", &info)[0].method, expected, "{table}");
+            assert_eq!(ReadSettings::reported("java", &info)[0].method, expected, "{table}");
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Where the tasks that request a topic's messages wait for other members, and how the status and the log
-//! show that.
+//! Makes the tasks that request a topic's messages wait while they would take messages from another member,
+//! and reports that in the status and the log.
 //!
-//! No task passes before the consumer has looked at the other members. After that, their [`Claims`] count:
+//! No request is sent before the consumer has looked at the other members. Then their [`Claims`] count:
 //!
 //! | the consumer | while there are claims |
 //! |---|---|
-//! | pulls, and filters by tags | The gate stays open. A queue stops only at a [`DisputedMessage`]. |
-//! | uses POP, or filters by SQL | The gate is closed, because the consumer cannot see what it would skip. |
+//! | pulls, and filters by tags | Requests go on. A queue stops only at a [`DisputedMessage`]. |
+//! | uses POP, or filters by SQL | No request is sent, because the consumer cannot see what it would skip. |
 
 use std::{
     mem,
@@ -30,27 +30,27 @@ use crate::{
         status::monitor::{SourceMonitor, TopicMonitor},
     },
     message::queue::MessageQueue,
-    protocol::admin::reading::{Conflict, ReadMethod, Reading},
+    protocol::admin::read_settings::{Conflict, ReadMethod, ReadSettings},
 };
 
-/// The gate of one topic of a consumer.
+/// A consumer's conflicts with other members in one topic.
 #[derive(Debug)]
-pub(crate) struct Gate {
-    pub(crate) reading: Reading,
+pub(crate) struct TopicConflicts {
+    pub(crate) read_settings: ReadSettings,
     /// Whether another member can make the consumer wait. Saves most consumers the lock of `state`.
     pub(crate) may_wait: bool,
     /// Whether a claim stops the whole topic.
-    closes: bool,
+    blocks_topic: bool,
     pub(super) monitor: TopicMonitor,
     /// Notified when a task begins to wait.
     pub(super) awaited: Notify,
     /// When a task first waited for the decision.
     began: OnceLock<Instant>,
-    state: watch::Sender<GateState>,
+    state: watch::Sender<ConflictState>,
 }
 
 #[derive(Debug, Default)]
-struct GateState {
+struct ConflictState {
     /// False while the consumer is starting, and has not looked at the other members yet.
     is_decided: bool,
     /// Whether a broker has waited in vain for a member's answer.
@@ -73,20 +73,29 @@ pub(crate) struct DisputedMessage {
 }
 
 /// Lists a message as disputed, until it is dropped.
-struct Dispute<'a>(&'a Gate, Arc<DisputedMessage>);
+struct Dispute<'a>(&'a TopicConflicts, Arc<DisputedMessage>);
 
 /// Called by the tasks that request messages.
-impl Gate {
-    pub(crate) fn new(reading: Reading, monitor: TopicMonitor) -> Self {
-        let may_wait = reading.may_wait();
-        let closes = !matches!(reading.method, ReadMethod::Pull(_)) || reading.tags().is_none();
-        let state = watch::Sender::new(GateState { is_decided: !may_wait, ..GateState::default() });
-        Self { reading, may_wait, closes, monitor, awaited: Notify::new(), began: OnceLock::new(), state }
+impl TopicConflicts {
+    pub(crate) fn new(read_settings: ReadSettings, monitor: TopicMonitor) -> Self {
+        let may_wait = read_settings.may_wait();
+        let blocks_topic =
+            !matches!(read_settings.method, ReadMethod::Pull(_)) || read_settings.tags().is_none();
+        let state = watch::Sender::new(ConflictState { is_decided: !may_wait, ..ConflictState::default() });
+        Self {
+            read_settings,
+            may_wait,
+            blocks_topic,
+            monitor,
+            awaited: Notify::new(),
+            began: OnceLock::new(),
+            state,
+        }
     }
 
     #[inline]
-    pub(crate) fn is_open(&self) -> bool {
-        !self.may_wait || self.is_open_in(&self.state.borrow())
+    pub(crate) fn allows_requests(&self) -> bool {
+        !self.may_wait || self.allows_requests_in(&self.state.borrow())
     }
 
     /// The claims on the topic, if one of them concerns `queue`.
@@ -112,8 +121,8 @@ impl Gate {
         self.until(|state| state.is_decided).await;
     }
 
-    /// Waits until the gate is open. While it is closed, `source` counts as idle. Cancel safe.
-    pub(crate) async fn pass(&self, source: &SourceMonitor) {
+    /// Waits until the consumer may request messages. Meanwhile `source` counts as idle. Cancel safe.
+    pub(crate) async fn wait_until_allowed(&self, source: &SourceMonitor) {
         let deadline = *self.began.get_or_init(Instant::now) + MAX_UNDECIDED;
         if timeout_at(deadline, self.decided()).await.is_err() {
             if self.state.borrow().has_frozen_member {
@@ -123,7 +132,7 @@ impl Gate {
             // The questions go on, and may still find a claim.
             self.set_decided();
         }
-        source.paused_until(self.until(|state| self.is_open_in(state))).await;
+        source.paused_until(self.until(|state| self.allows_requests_in(state))).await;
     }
 
     /// Waits until no other member wants `message`. Meanwhile `source` counts as idle. Cancel safe.
@@ -137,17 +146,17 @@ impl Gate {
         source.paused_until(self.until(|state| state.claim_on(&dispute.1).is_none())).await;
     }
 
-    fn is_open_in(&self, state: &GateState) -> bool {
-        state.is_decided && !(self.closes && state.claims.is_some())
+    fn allows_requests_in(&self, state: &ConflictState) -> bool {
+        state.is_decided && !(self.blocks_topic && state.claims.is_some())
     }
 
-    async fn until(&self, is_reached: impl Fn(&GateState) -> bool) {
+    async fn until(&self, is_reached: impl Fn(&ConflictState) -> bool) {
         drop(self.state.subscribe().wait_for(is_reached).await);
     }
 }
 
 /// Called by the task that watches the other members.
-impl Gate {
+impl TopicConflicts {
     pub(super) fn is_decided(&self) -> bool {
         self.state.borrow().is_decided
     }
@@ -172,16 +181,16 @@ impl Gate {
                 return false;
             }
             state.pulls_seen += u64::from(claims.iter().any(|it| matches!(it.conflict, Conflict::Pulls(_))));
-            // No further member could change the decision to close.
-            state.is_decided |= self.closes && !claims.is_empty();
-            state.claims = Claims::new(&self.reading, claims).map(Arc::new);
+            // No further member could change the decision to wait.
+            state.is_decided |= self.blocks_topic && !claims.is_empty();
+            state.claims = Claims::new(&self.read_settings, claims).map(Arc::new);
             true
         });
     }
 
     /// Applies `change`, which returns whether to wake the waiting tasks. Then reports whether the consumer
     /// waits.
-    fn update(&self, change: impl FnOnce(&mut GateState) -> bool) {
+    fn update(&self, change: impl FnOnce(&mut ConflictState) -> bool) {
         let (mut cause, mut was_waiting) = (None, false);
         self.state.send_if_modified(|state| {
             let wakes = change(state);
@@ -210,9 +219,9 @@ impl Gate {
     }
 
     /// The claim for which the consumer waits, and the reason in words.
-    fn cause_of_wait(&self, state: &GateState) -> Option<(Claim, String)> {
-        let reason = |claim: &Claim| reason(&self.reading, &claim.reading, claim.conflict);
-        if self.closes {
+    fn cause_of_wait(&self, state: &ConflictState) -> Option<(Claim, String)> {
+        let reason = |claim: &Claim| reason(&self.read_settings, &claim.read_settings, claim.conflict);
+        if self.blocks_topic {
             let claim = state.claims.as_ref()?.all.iter().max_by_key(|claim| claim.conflict)?;
             return Some((claim.clone(), reason(claim)));
         }
@@ -224,7 +233,7 @@ impl Gate {
     fn log_wait(&self, claim: &Claim, reason: &str) {
         let settings = &self.monitor.settings;
         let (group, topic) = (&settings.group, &settings.topic);
-        let is_mutual = claim.reading.conflict(&self.reading).is_some();
+        let is_mutual = claim.read_settings.conflict(&self.read_settings).is_some();
         if !settings.log.is_due(&format!("conflict {is_mutual} {group} {topic}")) {
             return;
         }
@@ -243,7 +252,7 @@ impl Gate {
     }
 }
 
-impl GateState {
+impl ConflictState {
     fn claim_on(&self, message: &DisputedMessage) -> Option<&Claim> {
         self.claims.as_ref()?.on_message(&message.queue, message.tag.as_deref())
     }
