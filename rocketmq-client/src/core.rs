@@ -76,7 +76,7 @@ pub(crate) struct ClientCore {
     pub(crate) may_read_broker_settings: bool,
     /// One permit for each retained byte of the sends that wait for one broker. It has half of the client's
     /// limit, which leaves the other half to the healthy brokers.
-    pub(crate) parked_bytes: Semaphore,
+    pub(crate) waiting_bytes: Semaphore,
     pub(crate) routes: Routes,
     pub(crate) brokers: HealthMonitor,
     pub(crate) log: FailureLogger,
@@ -106,7 +106,7 @@ impl ClientCore {
     pub(crate) fn new(settings: ClientSettings) -> Result<Self, BuildError> {
         let name_servers = settings.checked_name_servers()?;
         let config = settings.transport.clone();
-        let max_parked = usize::try_from(config.client_limit.bytes / 2).unwrap_or(usize::MAX);
+        let max_waiting = usize::try_from(config.client_limit.bytes / 2).unwrap_or(usize::MAX);
         let addresses = settings.checked_addresses()?;
         let namespace = settings.checked_namespace()?;
         let identity = settings.checked_identity()?;
@@ -142,7 +142,7 @@ impl ClientCore {
             Arc::new(Registration::new(registrar, subscriptions, brokers.clone(), tasks.clone()));
         Ok(Self {
             bulk: transport.bulk(),
-            parked_bytes: Semaphore::new(max_parked.min(Semaphore::MAX_PERMITS)),
+            waiting_bytes: Semaphore::new(max_waiting.min(Semaphore::MAX_PERMITS)),
             transport,
             config,
             may_read_broker_settings,

@@ -7,10 +7,11 @@
 //! - `attempt` to submit a request, and `live` to track concurrent attempts while hedging;
 //! - `retries` to decide what follows a failure;
 //! - `wait_queues` to wait for a permit, and to give way under overload;
-//! - `parking` to wait for a broker that is absent, or does not store messages durably;
+//! - `broker_wait` to wait for a broker that is absent, or does not store messages durably;
 //! - `history` to build the receipt or the error.
 
 mod attempt;
+mod broker_wait;
 mod exchange;
 pub(super) mod execute;
 mod feedback;
@@ -18,7 +19,6 @@ pub(super) mod half;
 pub(crate) mod history;
 mod live;
 pub(super) mod observed;
-mod parking;
 pub(super) mod payload;
 mod requirements;
 pub(super) mod retries;

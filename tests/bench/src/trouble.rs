@@ -104,7 +104,7 @@ fn send_through_trouble(
         let pacer = scope.spawn(|| -> Result<_> {
             let mut due_times = Vec::new();
             let mut due = Duration::ZERO;
-            while trouble_end.get().is_none_or(|&end| due < end + load.aftermath) {
+            while trouble_end.get().is_none_or(|&end| due < end + load.after_trouble) {
                 thread::sleep(due.saturating_sub(start.elapsed()));
                 senders.iter_mut().try_for_each(SenderProcess::begin_send)?;
                 due_times.push(due);

@@ -27,12 +27,12 @@ pub(super) const LOADS: [TroubleLoad; 17] = [
 /// Lets the JVMs load and compile the code of a send.
 pub(super) const WARM_UP: TroubleLoad = load("warm-up", "", DISTANT, 10.0).with_rate(50);
 const LINK: TroubleLoad = TroubleLoad {
-    aftermath: Duration::from_secs(45),
+    after_trouble: Duration::from_secs(45),
     ..load("link", "a burst; the link queues", Trouble::QueuedBurst, 5.0)
 };
 const REFUSING: TroubleLoad = TroubleLoad {
     // Longer than the limit for its recovery, so that a sender which does not recover misses that limit.
-    aftermath: Duration::from_secs(15),
+    after_trouble: Duration::from_secs(15),
     ..load("refusing", "a burst; brokers refuse what has waited 200 ms", Trouble::RefusedBurst, 5.0)
 };
 const KEYS: TroubleLoad = TroubleLoad {
@@ -59,7 +59,7 @@ const LARGE: TroubleLoad = TroubleLoad {
     rate: 1,
     body_bytes: 500_000,
     overload: Some(Overload { rate: 6.0, capacity: 4.0 }),
-    aftermath: Duration::from_secs(15),
+    after_trouble: Duration::from_secs(15),
     ..load("large", "six bodies of 500 kB a second; the link takes four", Trouble::QueuedBurst, 20.0)
 };
 const DISTANT: Trouble = Trouble::Delay(One, Duration::from_millis(20));
@@ -76,7 +76,7 @@ pub(super) struct TroubleLoad {
     /// How long the trouble lasts, without the time that a broker takes to stop and start.
     pub(super) duration: Duration,
     /// How long the sends go on after the trouble.
-    pub(super) aftermath: Duration,
+    pub(super) after_trouble: Duration,
     /// The sends a second of each sender, outside of a burst.
     pub(super) rate: u32,
     pub(super) body_bytes: usize,
@@ -102,7 +102,7 @@ const fn load(name: &'static str, description: &'static str, trouble: Trouble, s
         description,
         trouble,
         duration,
-        aftermath: Duration::from_secs(10),
+        after_trouble: Duration::from_secs(10),
         rate: 30,
         body_bytes: 1_024,
         keys: 0,

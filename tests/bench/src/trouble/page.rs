@@ -29,7 +29,7 @@ fn outcomes(records: &[LoadRecord]) -> String {
             cell(record, |sender| sender.duplicates().to_string()),
             cell(record, |sender| match sender.recovery() {
                 Some(time) => format!("{:.1}", time.as_secs_f64()),
-                None => format!("not in {}", record.load.aftermath.as_secs()),
+                None => format!("not in {}", record.load.after_trouble.as_secs()),
             }),
         ]
     });

@@ -14,7 +14,7 @@ use super::record::{LoadRecord, SendOutcome, SendRecord, SenderRecord};
 use crate::Result;
 
 pub(super) fn draw(record: &LoadRecord, path: &Path) -> Result<()> {
-    let seconds = (record.ours().trouble.end + record.load.aftermath).as_secs();
+    let seconds = (record.ours().trouble.end + record.load.after_trouble).as_secs();
     let begun = per_second(record.ours(), seconds, |send| Some(send.due.as_secs()));
     let mut lines = vec![("begun by each sender", RGBColor(0xcc, 0xcc, 0xcc).stroke_width(6), begun)];
     // Ours is drawn last, so that no other line hides it.

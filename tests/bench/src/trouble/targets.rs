@@ -35,7 +35,7 @@ pub(super) fn of(record: &LoadRecord) -> Vec<Check> {
     add("wrong outcomes", ours.wrong_outcomes(), AtMost(0.0));
 
     // A sender that does not recover counts with the whole time for which it was watched.
-    let recovery = ours.recovery().unwrap_or(load.aftermath).as_secs_f64();
+    let recovery = ours.recovery().unwrap_or(load.after_trouble).as_secs_f64();
     add("seconds to recover", recovery, AtMost(load.drain_seconds() + NOISE_SECONDS));
 
     // If only one broker is slow, duplicates are the price of failover.

@@ -9,7 +9,7 @@ pub(crate) const DELAY: Duration = Duration::from_secs(20);
 /// and a route has to be refreshed.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(120);
 /// How long after its end a fault or deployment can still cause a failed call or a duplicate.
-pub(crate) const AFTERMATH: Duration = Duration::from_secs(45);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(45);
 
 /// The requests and dials allowed per idle minute: for each process, and for all queues together.
 pub(crate) const REQUESTS_PER_PROCESS: f64 = 200.0;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rocketmq_client::MessageQueue;
 use tokio::time::Instant;
 
-use super::bounds::{AFTERMATH, DELAY, RECOVERY};
+use super::bounds::{DELAY, GRACE_PERIOD, RECOVERY};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
@@ -98,7 +98,7 @@ impl Incident {
         if matches!(self.cause, Cause::SlowHandler | Cause::OrphanedLock) {
             self.until
         } else {
-            self.until + AFTERMATH
+            self.until + GRACE_PERIOD
         }
     }
 }

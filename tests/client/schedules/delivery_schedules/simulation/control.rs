@@ -43,6 +43,6 @@ impl Simulation<'_> {
             }
         }
         // Wait until the seek no longer excuses duplicates.
-        sleep(MINUTE + bounds::AFTERMATH).await;
+        sleep(MINUTE + bounds::GRACE_PERIOD).await;
     }
 }

@@ -25,8 +25,8 @@ use crate::{
     runtime::time::until,
 };
 
-/// The parts of a send that its wait needs.
-pub(super) struct Parking<'a, 's> {
+/// The parts of a send that it needs while it waits for a broker.
+pub(super) struct BrokerWait<'a, 's> {
     pub(super) spec: &'s SendSpec<'s>,
     pub(super) permit: &'a mut Option<SendPermit<'s>>,
     pub(super) payload: &'a mut Payload,
@@ -34,17 +34,17 @@ pub(super) struct Parking<'a, 's> {
     pub(super) history: &'a mut History,
 }
 
-impl<'s> Parking<'_, 's> {
+impl<'s> BrokerWait<'_, 's> {
     /// Waits until the route has the queue of the send's key, or the key has moved.
     pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
         let Some(missing) = self.routing.missing_queue() else { return Ok(()) };
-        let room = self.park();
-        let waited = match room {
+        let reservation = self.suspend();
+        let waited = match reservation {
             Some(_) => self.routing.wait_for_held_queue(self.history).await,
             None => Err(SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() }),
         };
         match waited {
-            Ok(()) => self.unpark().await,
+            Ok(()) => self.resume().await,
             // This kind says that nothing was sent.
             Err(SendErrorKind::BrokerAbsent { .. }) if !self.history.attempts().is_empty() => {
                 Err(self.history.last_failure())
@@ -62,7 +62,7 @@ impl<'s> Parking<'_, 's> {
         let spec = self.spec;
         let waits_for_outage = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
         let timeout = spec.deadline.budget();
-        let room = self.park();
+        let reservation = self.suspend();
         self.history.enter_pause();
         while let Some(pick) = self.routing.pick(tried, None, self.history.now())
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
@@ -75,7 +75,7 @@ impl<'s> Parking<'_, 's> {
                 _ => Duration::MAX,
             };
             // Until a probe in flight has ended, nobody knows whether a short outage still lasts.
-            let may_wait = room.is_some()
+            let may_wait = reservation.is_some()
                 && !patience.is_zero()
                 && (waits_for_outage || !latency.durability.is_between_probes(self.history.now()));
             if may_wait {
@@ -95,7 +95,7 @@ impl<'s> Parking<'_, 's> {
             self.routing.use_newer_route();
         }
         self.history.enter(Stage::Route);
-        self.unpark().await
+        self.resume().await
     }
 
     fn has_working_broker(&self) -> bool {
@@ -107,16 +107,18 @@ impl<'s> Parking<'_, 's> {
         })
     }
 
-    /// Prepares the wait, and returns the room for the bytes that stay retained. `None` if there is no room.
-    fn park(&mut self) -> Option<SemaphorePermit<'s>> {
+    /// Gives up the `max_in_flight` permit, if any, and reserves the bytes that stay retained during the
+    /// wait. Returns `None` if waiting sends have used up their half of the client's bytes.
+    fn suspend(&mut self) -> Option<SemaphorePermit<'s>> {
         if self.permit.take().is_some() {
             self.payload.release();
         }
         let bytes = if self.payload.is_retained() { self.spec.message.body().len() } else { 0 };
-        self.spec.producer.client.parked_bytes.try_acquire_many(u32::try_from(bytes).ok()?).ok()
+        self.spec.producer.client.waiting_bytes.try_acquire_many(u32::try_from(bytes).ok()?).ok()
     }
 
-    async fn unpark(self) -> Result<(), SendErrorKind> {
+    /// Undoes [`suspend`](Self::suspend): waits for a new permit, and retains the payload again.
+    async fn resume(self) -> Result<(), SendErrorKind> {
         let Some(permits) = &self.spec.producer.permits else { return Ok(()) };
         *self.permit = Some(wait_for_permit(self.spec, permits, self.history).await?);
         self.payload.retain(self.spec)
