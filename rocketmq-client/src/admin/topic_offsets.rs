@@ -1,5 +1,8 @@
-//! Reading the offsets of many queues at one broker: from its lists where they suffice, and otherwise one by
-//! one.
+//! Reads the offsets of a topic's queues at one broker, for the calls of `Admin`.
+//!
+//! A broker can return a *list* of the offsets of all of a topic's queues in one response: either the range
+//! that each queue stores, or what a group has committed there. A list can omit queues, so each of those is
+//! then read with a request of its own.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -10,9 +13,10 @@ use crate::{
     protocol::{admin::topic_stats::GetTopicStats, offsets::committed_offset::Uncommitted},
 };
 
-/// All names include the namespace.
+/// The names of topics and groups that these methods take include the namespace.
 impl BrokerCaller {
-    /// The value for each of `keys`, in their order. `read` is called for those that are not `listed`.
+    /// Returns the value of each of `keys`, in their order: from `listed` if it is there, and otherwise from
+    /// a call of `read`.
     pub(super) async fn listed_or_read<K: Ord, T: Clone, F: Future<Output = Result<T, AdminError>>>(
         &self,
         keys: Vec<K>,
@@ -26,8 +30,11 @@ impl BrokerCaller {
         Ok(values.into_iter().flatten().collect())
     }
 
-    /// What `group` has committed in each of `queues`, which are topics and queue ids. Unless the call is
-    /// about a static topic, none of them may be static.
+    /// Returns the offset that `group` has committed in each of `queues`, which are topics and queue ids.
+    ///
+    /// Asks for the list of each topic with more than [`MAX_SINGLE_READS`] queues, and ignores a failure of
+    /// that request. The list of a static topic would describe the physical queues that store it, so such a
+    /// topic may only be passed if `self.is_static` is set, which turns the lists off.
     pub(crate) async fn commits(
         &self,
         group: &str,
@@ -49,6 +56,7 @@ impl BrokerCaller {
         self.listed_or_read(queues, &listed, |(topic, id)| self.committed(group, topic, id)).await
     }
 
+    /// Reads the offset that `group` has committed in one queue. `None` if it has committed nothing there.
     pub(crate) async fn committed(
         &self,
         group: &str,
@@ -59,8 +67,8 @@ impl BrokerCaller {
         committed.map_err(|error| self.failure(error))
     }
 
-    /// The offset ranges of `topic`, for the queues that the broker lists and at least the first `queues`.
-    /// Brokers before 5.3 only list write queues.
+    /// Returns the range of stored offsets for each queue of `topic` that the broker lists, and for each id
+    /// below `queues`. The latter matters before 5.3, where brokers omit the queues that are only readable.
     pub(super) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
         Ok(self.ranges_and_times(topic, queues).await?.0)
     }
