@@ -22,8 +22,7 @@ use crate::{
 ///
 /// Everything created from a client shares its connections, routes and heartbeats, so a process usually needs
 /// only one client. Consumers fetch messages over a second connection to each broker, so that a backlog does
-/// not delay other responses. A program that only sends can use
-/// [`Producer::builder`](crate::Producer::builder), which creates a client for its producer.
+/// not delay other responses.
 ///
 /// `Client` is cheap to clone. Producers and consumers keep their client alive. Dropping the last of all
 /// these handles closes the connections and stops the background tasks. Like a [`Producer`](crate::Producer),
@@ -58,8 +57,6 @@ impl Client {
     ///
     /// A producer group is the name shared by all producers that do the same work. It consists of 1 to 120
     /// ASCII letters, digits, `%`, `|`, `_` or `-`. Several producers of one client may use the same group.
-    /// Connection settings belong to the client: if one is set on the returned builder, `build` fails with
-    /// [`BuildError::ClientSetting`].
     ///
     /// Every 30 s, heartbeats register the group with the writable brokers of each topic that the producer
     /// sent to in the last 10 minutes. If the producer has a transaction checker, or has sent a transaction
@@ -75,8 +72,7 @@ impl Client {
     /// POP requires brokers of version 5.0 or later, and does not work behind the proxy. If in doubt, use
     /// [`group_consumer`](Self::group_consumer).
     ///
-    /// The consumers in a group share the topic's messages. A group name consists of 1 to 255 ASCII letters,
-    /// digits, `%`, `|`, `_` or `-`. For a name in a `&String`, pass `name.as_str()`.
+    /// The consumers in a group share the topic's messages. Names are as for `group_consumer`.
     pub fn pop_consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
         PopConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
     }
@@ -96,8 +92,7 @@ impl Client {
     /// Returns a builder for a [`PullConsumer`](crate::PullConsumer) in `group`, which reads each queue of
     /// `topic` starting at an offset.
     ///
-    /// This consumer also works with 4.x brokers. The group name follows the same rules as for
-    /// [`group_consumer`](Self::group_consumer). For a name in a `&String`, pass `name.as_str()`.
+    /// This consumer also works with 4.x brokers. Names are as for [`group_consumer`](Self::group_consumer).
     pub fn pull_consumer(
         &self,
         group: impl Into<Arc<str>>,
@@ -120,11 +115,9 @@ impl Client {
 
     /// Gracefully shuts down the client, including all of its producers and consumers.
     ///
-    /// The client stops accepting sends, waits up to `bound` for the sends in progress, unregisters all
-    /// groups, and closes its connections. Each send that is still in progress then fails with its own error.
-    ///
-    /// Within the same bound, it waits for unconfirmed transaction commits, as
-    /// [`Producer::shutdown`](crate::Producer::shutdown) does. That covers the producers that still exist.
+    /// Producers end as in [`Producer::shutdown`](crate::Producer::shutdown), which also describes a second
+    /// call, and by how much `bound` can be exceeded. The wait for unconfirmed commits covers the producers
+    /// that still exist. The client then unregisters all groups, and closes its connections.
     ///
     /// Consumers stop delivering, and release their buffered messages. The shutdown first waits for running
     /// handlers, and for messages that the application has received but not yet settled (acknowledged,
@@ -132,11 +125,6 @@ impl Client {
     /// `bound` expires, or a tenth of `bound` before if that is less. The remaining handlers are then
     /// cancelled, and the remaining messages count as unfinished. For this reason, do not await the shutdown
     /// from a handler, or from a task that holds a message.
-    ///
-    /// Afterwards, sends on any of the client's producers fail immediately because the client is closed. A
-    /// second call returns the first call's report. If the second call's bound expires while the first is
-    /// still running, the second call aborts the remaining work and reports that instead. A shutdown exceeds
-    /// its bound by at most half a second.
     ///
     /// # Cancel safety
     ///
@@ -182,9 +170,6 @@ impl ClientBuilder {
     /// Name servers are queried in this order until one responds. An address may start with `http://`, as
     /// shown in the consoles of hosted services. The prefix does not change the protocol.
     /// [`build`](Self::build) rejects other schemes.
-    ///
-    /// If the first host has the form `MQ_INST_x_y.example.com`, then `MQ_INST_x_y` is the default
-    /// [`namespace`](Self::namespace), as in Java.
     pub fn namesrv(mut self, list: &str) -> Self {
         self.0.parse_name_servers(list);
         self
@@ -275,8 +260,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the namespace for topics and groups, like the Java client's `namespace`. Default: none, or the
-    /// instance id in a hosted service's [address](Self::namesrv).
+    /// Sets the namespace for topics and groups, like the Java client's `namespace`. Default: none, or
+    /// `MQ_INST_x_y` if the first name server's host is like `MQ_INST_x_y.example.com`.
     ///
     /// On the brokers, the topic `orders` is then called `NAMESPACE%orders`. Groups, retry topics and
     /// dead-letter queues are prefixed in the same way, but the brokers' system topics are not. The
@@ -394,14 +379,14 @@ impl ClientBuilder {
     /// absent from a topic's route, as it is during a restart. Default 10 minutes. With zero, keys move at
     /// once, as in the Java client, which breaks their order.
     ///
-    /// Meanwhile, sends with that broker's keys wait until it has been absent for their timeout, and then
-    /// fail with [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). They continue at a
-    /// master whose connection is still open, for up to two minutes.
+    /// Meanwhile, sends with that broker's keys fail with
+    /// [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). `docs/reference/producer.md` says
+    /// under "Absent brokers" how long they wait, and what ends the hold early. They do not wait with
+    /// [`WhenUnreachable::Fail`](crate::WhenUnreachable::Fail) or a single attempt.
     ///
-    /// The time counts from the client's first route without the master, which can be its very first route if
-    /// that lists a replica. At the first lookup after it, the broker counts as removed and the keys move.
-    /// They move at once if the route gains a broker, a queue count changes, or the broker is listed without
-    /// write permission.
+    /// The time counts from the client's first route without the master. A restarted name server lists the
+    /// brokers one by one, so sends continue at an unlisted master whose connection is still open. They do so
+    /// for at most two minutes, because consumers cannot find its messages.
     pub const fn key_hold(mut self, time: Duration) -> Self {
         self.0.key_hold = time;
         self

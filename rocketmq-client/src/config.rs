@@ -1,8 +1,9 @@
 //! Settings loaded from configuration files. The configuration types require the `serde` feature.
 //!
 //! Each type deserializes from TOML, YAML or JSON, and is passed to the matching builder's `config` method.
-//! Keys are named after the builder's methods. A missing key leaves the builder unchanged, and an unknown key
-//! is an error.
+//! Keys are named after the builder's methods. A missing key leaves the builder unchanged, as does `false`
+//! for a method that only turns something on. An unknown key is an error. Durations are written as `"3s"`,
+//! and sizes as `4096` or `"16MiB"`. `Debug` output shows no secrets.
 
 #[cfg(feature = "serde")]
 mod forms;

@@ -14,9 +14,6 @@
 //! - `state`, `state/…`: topics, messages, offsets, deliveries, clients and locks
 //! - `access`, `faults`, `error`, `refusal`: access control, fault scripts and errors
 //! - `known_client`, `stored_message`: values returned to the application
-//!
-//! To support a new operation, add a function in its subject's file, a line in `handlers`, and an entry in
-//! the documentation of [`EmbeddedBroker`].
 
 mod access;
 mod broker;

@@ -63,7 +63,10 @@ use crate::{
 /// For more than 32 queues of a topic at one broker, [`earliest`](Self::earliest), [`latest`](Self::latest)
 /// and [`committed`](Self::committed) also ask the broker for a list of all their offsets, which counts as
 /// one read. They then take a few round trips, however many queues there are. Static topics, proxies, and
-/// brokers that refuse the list need one request per queue, as do the other methods.
+/// brokers that refuse the list need one request per queue, as do the other methods. So can a queue for which
+/// a group is listed with offset 0, which may also mean that it has no commit. At the default
+/// [`concurrency`](Self::concurrency), 1,000 such requests take 250 round trips, so raise that or the
+/// [`timeout`](Self::timeout) for a distant broker.
 ///
 /// # Examples
 ///

@@ -1,21 +1,7 @@
 //! Sending messages.
 //!
-//! A [`Producer`] sends each message under one timeout, which covers the route lookup, all attempts and the
-//! backoff between them. A send returns a [`SendReceipt`] or a [`SendError`]. The error reports the
-//! [stage](SendError::stage) that the send reached, the [time spent in each stage](SendError::stage_clock),
-//! and [whether a broker may have stored the message](SendError::certainty).
-//!
-//! ```no_run
-//! use rocketmq_client::{Message, Producer, transport::Certainty};
-//!
-//! # async fn doc(producer: Producer) {
-//! match producer.send(Message::new("orders", "two apples").with_tag("fruit")).await {
-//!     Ok(receipt) => println!("{} is at {}", receipt.message_id(), receipt.queue()),
-//!     Err(error) if error.certainty() == Certainty::Unknown => println!("perhaps stored: {error}"),
-//!     Err(error) => println!("not stored: {error}"),
-//! }
-//! # }
-//! ```
+//! A send by a [`Producer`] returns a [`SendReceipt`], or a [`SendError`] that says
+//! [whether a broker may have stored the message](SendError::certainty).
 //!
 //! Besides [`Producer::send`], use:
 //!
@@ -142,11 +128,8 @@ impl ProducerBuilder {
 }
 
 impl Producer {
-    /// Returns a builder for a producer in `group` that has its own client. To share a client, use
-    /// [`Client::producer`](crate::Client::producer).
-    ///
-    /// Producers that do the same work share a group. A group name consists of 1 to 120 characters: ASCII
-    /// letters, digits, `%`, `|`, `_` and `-`.
+    /// Returns a builder for a producer that has its own client.
+    /// [`Client::producer`](crate::Client::producer) shares a client, and has the rules for `group`.
     pub fn builder(group: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::new(group.into())
     }
@@ -164,10 +147,9 @@ impl Producer {
     ///
     /// # Errors
     ///
-    /// Fails for the first topic whose route is not found. Returns [`StartError::Refused`] if the producer
-    /// has a checker and every broker of its topics refuses the heartbeat. A broker that is unreachable, slow
-    /// or busy has not refused it. Returns [`StartError::Closed`] if a [`shutdown`](Self::shutdown) begins
-    /// before or during the call.
+    /// Fails for the first topic whose route is not found, if a [`shutdown`](Self::shutdown) begins before or
+    /// during the call, or with [`StartError::Refused`]. A broker that is unreachable, slow or busy has not
+    /// refused the producer.
     ///
     /// # Cancel safety
     ///
@@ -200,8 +182,7 @@ impl Producer {
     ///
     /// # Errors
     ///
-    /// [`SendError`] says why the send failed, where its time was spent, and whether a broker may have stored
-    /// the message. An invalid message is rejected before anything is sent.
+    /// [`SendError`] says why the send failed. An invalid message is rejected before anything is sent.
     ///
     /// # Cancel safety
     ///
@@ -257,8 +238,9 @@ impl Producer {
     ///
     /// The encoded bodies and properties must fit into the producer's `max_message_size` together; use
     /// [`send_batches`](Self::send_batches) for more. All must have the same sharding key or none, unless
-    /// `options` sets the queue. No message may have a delay, a priority, a lite topic or light message
-    /// queues, because brokers would ignore these. [`submit`](Self::submit) accepts such messages.
+    /// `options` sets the queue. No message may have a delay (`__STARTDELIVERTIME` included), a priority, a
+    /// lite topic or light message queues, because brokers would ignore these. [`submit`](Self::submit)
+    /// accepts such messages. Filters and searches see each message of a batch separately.
     ///
     /// # Errors
     ///
@@ -291,9 +273,8 @@ impl Producer {
     /// Begins a transaction by storing `message` as a half message, which is invisible to consumers.
     /// [`Transaction::commit`] delivers it, and [`Transaction::rollback`] discards it.
     ///
-    /// If a transaction stays undecided for any reason (for 6 s by default), the broker asks a producer of
-    /// the group for the decision. [`ProducerBuilder::transaction_checker`] sets the function that handles
-    /// these checks.
+    /// If the transaction stays undecided, the broker asks a
+    /// [`transaction_checker`](ProducerBuilder::transaction_checker) of the group.
     ///
     /// # Errors
     ///
@@ -340,10 +321,10 @@ impl Producer {
     /// limits the whole call, including the route lookup; [`Duration::MAX`] means no limit.
     ///
     /// A broker indexes a message only after storing it, so a query that finds nothing is retried for up to a
-    /// second, within the budget. If a broker is unreachable, is busy or loses its connection, the query is
-    /// retried until the budget runs out. That is safe because queries have no side effects.
+    /// second. If a broker is unreachable, is busy or loses its connection, the query is retried until the
+    /// budget runs out.
     ///
-    /// [`SendError::late_outcome`] waits for late responses instead and sends no request.
+    /// [`SendError::late_outcome`] waits for late responses instead.
     ///
     /// # Errors
     ///
@@ -386,10 +367,14 @@ impl Producer {
     /// unregisters the group, and closes the connections. Any send that is still in progress then fails with
     /// its own error.
     ///
-    /// Before it unregisters, it waits for the broker's checks of [unconfirmed
-    /// commits](Self::confirm_commits) from the last 15 minutes. That wait stops 500 ms before `bound`
-    /// expires, or a tenth of `bound` before if that is less. Behind Apache's proxy, a bound of 60 s covers a
-    /// check.
+    /// Before it unregisters, it waits for the broker's checks of
+    /// [unconfirmed commits](Self::confirm_commits) from the last 15 minutes. That wait stops 500 ms before
+    /// `bound` expires, or a tenth of `bound` before if that is less. Behind Apache's proxy, a bound of 60 s
+    /// covers a check. The producer does not learn that another one has answered a check, so with several
+    /// producers there the wait can take the whole bound.
+    ///
+    /// A commit that got no response was probably applied. The wait for it ends once a check would have come:
+    /// after 90 s on a working connection, counted from the loss or from the end of the immunity period.
     ///
     /// Later sends fail immediately with [`SendErrorKind::Closed`]. A second call returns the first call's
     /// report. If the second call's bound expires first, it aborts the remaining work and reports that. A
@@ -415,15 +400,13 @@ impl Producer {
         }
     }
 
-    /// Returns the resources that the producer's client uses for requests, and for bodies kept for retries.
+    /// Returns [`Client::usage`](crate::Client::usage) of the producer's client.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.client.transport.usage()
     }
 
-    /// Lists up to `most` in-flight requests and tombstones of the producer's client. A tombstone tracks a
-    /// request that timed out or was cancelled before its response arrived. Each entry is a separate
-    /// snapshot.
+    /// Returns [`Client::in_flight`](crate::Client::in_flight) of the producer's client.
     #[must_use]
     pub fn in_flight(&self, most: usize) -> InFlight {
         self.0.client.transport.in_flight(most)

@@ -22,34 +22,32 @@ use crate::{
 
 /// The settings of a [`Client`](crate::Client) in a configuration file, for [`ClientBuilder::config`].
 ///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or
-/// `"16MiB"`. `Debug` shows no secrets.
+/// The [module documentation](crate::config) describes the keys and their values.
 ///
 /// Requires the `serde` feature.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// The name servers, as a list or as `10.0.0.1:9876;10.0.0.2:9876`. See [`ClientBuilder::namesrv`].
+    /// A list, or one string. See [`ClientBuilder::namesrv`].
     #[serde(deserialize_with = "values::addresses")]
     pub namesrv: Option<String>,
-    /// A URL that returns the name servers, used instead of `namesrv`. See [`ClientBuilder::namesrv_url`].
+    /// Used instead of `namesrv`. See [`ClientBuilder::namesrv_url`].
     ///
     /// Requires the `http-discovery` feature.
     #[cfg(feature = "http-discovery")]
     #[serde(deserialize_with = "values::url")]
     pub namesrv_url: Option<String>,
-    /// Reachable replacements for announced broker addresses: a string, a list or a table. See
-    /// [`ClientBuilder::address_map`].
+    /// A string, a list or a table. See [`ClientBuilder::address_map`].
     #[serde(deserialize_with = "values::address_map")]
     pub address_map: Option<String>,
-    /// The namespace of topics and groups. See [`ClientBuilder::namespace`].
+    /// See [`ClientBuilder::namespace`].
     #[serde(deserialize_with = "values::namespace")]
     pub namespace: Option<String>,
-    /// The namespace in the header of each request. See [`ClientBuilder::namespace_v2`].
+    /// See [`ClientBuilder::namespace_v2`].
     #[serde(deserialize_with = "values::namespace")]
     pub namespace_v2: Option<String>,
-    /// The instance name in client ids. See [`ClientBuilder::instance_name`].
+    /// See [`ClientBuilder::instance_name`].
     pub instance_name: Option<String>,
     /// `json` or `binary`. See [`ClientBuilder::header_encoding`].
     #[serde(deserialize_with = "values::text")]
@@ -61,31 +59,28 @@ pub struct ClientConfig {
     /// the key as one line, and at most 1 MiB. It is read once, while the settings are deserialized.
     #[serde(deserialize_with = "values::credentials")]
     pub credentials: Option<AclSigner>,
-    /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate`
-    /// and `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`]. `false` leaves
-    /// the builder as it is.
+    /// `true`, or a table with `root_certificates`, `client_certificate`, `client_key`, `server_name` and
+    /// `accept_any_certificate`. See [`ClientBuilder::tls`].
     ///
     /// Requires the `tls` or `tls-no-provider` feature.
     #[cfg(feature = "tls-no-provider")]
     #[serde(deserialize_with = "values::tls")]
     pub tls: Option<TlsConfig>,
-    /// The topic for message traces. See [`ClientBuilder::trace_topic`].
+    /// See [`ClientBuilder::trace_topic`].
     #[serde(deserialize_with = "values::trace_topic")]
     pub trace_topic: Option<String>,
-    /// How long sharding keys keep their queues while a broker is absent. See [`ClientBuilder::key_hold`].
+    /// See [`ClientBuilder::key_hold`].
     #[serde(deserialize_with = "values::duration")]
     pub key_hold: Option<Duration>,
-    /// The maximum number of in-flight offset reads per broker. See [`ClientBuilder::max_reads_per_broker`].
+    /// See [`ClientBuilder::max_reads_per_broker`].
     pub max_reads_per_broker: Option<NonZeroUsize>,
-    /// A table with the limits and timeouts of connections; it replaces the builder's whole
-    /// `TransportConfig`. See [`ClientBuilder::transport`].
+    /// A table that replaces the builder's whole `TransportConfig`. See [`ClientBuilder::transport`].
     #[serde(deserialize_with = "values::transport")]
     pub transport: Option<TransportConfig>,
 }
 
 impl ClientBuilder {
-    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
-    /// validates them.
+    /// Applies the settings present in `config`. [`build`](Self::build) validates them.
     ///
     /// Requires the `serde` feature.
     pub fn config(self, config: &ClientConfig) -> Self {
@@ -110,67 +105,59 @@ impl ClientBuilder {
 
 /// The settings of a [`Producer`](crate::Producer) in a configuration file, for [`ProducerBuilder::config`].
 ///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or
-/// `"16MiB"`.
+/// The [module documentation](crate::config) describes the keys and their values.
 ///
 /// Requires the `serde` feature.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ProducerConfig {
-    /// Topics whose routes `start` looks up. See [`ProducerBuilder::topics`].
+    /// See [`ProducerBuilder::topics`].
     #[serde(deserialize_with = "values::names")]
     pub topics: Option<Vec<String>>,
-    /// The send timeout, including all retries. See [`ProducerBuilder::timeout`].
+    /// See [`ProducerBuilder::timeout`].
     #[serde(deserialize_with = "values::duration")]
     pub timeout: Option<Duration>,
-    /// The maximum number of attempts per send. See [`ProducerBuilder::attempts`].
+    /// See [`ProducerBuilder::attempts`].
     pub attempts: Option<u32>,
-    /// How long to wait for a response before sending a hedged request to another broker. See
-    /// [`ProducerBuilder::attempt_timeout`].
+    /// See [`ProducerBuilder::attempt_timeout`].
     #[serde(deserialize_with = "values::duration")]
     pub attempt_timeout: Option<Duration>,
-    /// `allow` or `forbid` a retry after an unknown outcome. See [`ProducerBuilder::duplicates`].
+    /// `allow` or `forbid`. See [`ProducerBuilder::duplicates`].
     #[serde(deserialize_with = "values::text")]
     pub duplicates: Option<Duplicates>,
-    /// Whether a send succeeds although its broker has not flushed or replicated the message. See
-    /// [`ProducerBuilder::accept_not_durable`].
+    /// See [`ProducerBuilder::accept_not_durable`].
     pub accept_not_durable: Option<bool>,
-    /// `wait` or `fail` if no broker accepts connections. See [`ProducerBuilder::when_unreachable`].
+    /// `wait` or `fail`. See [`ProducerBuilder::when_unreachable`].
     #[serde(deserialize_with = "values::text")]
     pub when_unreachable: Option<WhenUnreachable>,
-    /// The maximum body size. See [`ProducerBuilder::max_message_size`].
+    /// See [`ProducerBuilder::max_message_size`].
     #[serde(deserialize_with = "values::size")]
     pub max_message_size: Option<usize>,
-    /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See
-    /// [`ProducerBuilder::max_in_flight`].
+    /// A table with `requests` and `bytes`. See [`ProducerBuilder::max_in_flight`].
     #[serde(deserialize_with = "values::limit")]
     pub max_in_flight: Option<Limit>,
-    /// `true`, a format (`zlib` by default, `lz4`, or `zstd` with the `zstd` feature), or a table with
-    /// `format` and `min_bytes` (`4KiB`). See [`ProducerBuilder::compression`]. `false` leaves the builder as
-    /// it is. Go and Python consumers read only zlib.
+    /// `true`, a format (`zlib`, `lz4` or `zstd`), or a table with `format` and `min_bytes`. See
+    /// [`ProducerBuilder::compression`].
     #[serde(deserialize_with = "values::compression")]
     pub compression: Option<Compression>,
-    /// `true`, or a table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See
-    /// [`ProducerBuilder::auto_batch`]. `false` leaves the builder as it is.
+    /// `true`, or a table with `max_delay`, `max_bytes` and `max_messages`. See
+    /// [`ProducerBuilder::auto_batch`].
     #[serde(deserialize_with = "values::auto_batch")]
     pub auto_batch: Option<AutoBatch>,
-    /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See
-    /// [`ProducerBuilder::max_submitted`].
+    /// A table with `requests` and `bytes`. See [`ProducerBuilder::max_submitted`].
     #[serde(deserialize_with = "values::limit")]
     pub max_submitted: Option<Limit>,
-    /// Send time-based delays in the form that hosted 4.x services expect. See
-    /// [`ProducerBuilder::start_deliver_time`]. `false` leaves the builder as it is.
+    /// See [`ProducerBuilder::start_deliver_time`].
     pub start_deliver_time: bool,
-    /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or
-    /// `jump-hash`. See [`ProducerBuilder::queue_selector`].
+    /// `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or `jump-hash`. See
+    /// [`ProducerBuilder::queue_selector`].
     #[serde(deserialize_with = "values::text")]
     pub queue_selector: Option<QueueSelector>,
 }
 
 impl ProducerBuilder {
-    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
-    /// validates them.
+    /// Applies the settings present in `config`. [`build`](Self::build) validates them.
     ///
     /// Requires the `serde` feature.
     pub fn config(self, config: &ProducerConfig) -> Self {
@@ -197,8 +184,7 @@ macro_rules! consumer_config {
     ($(#[$doc:meta])* $config:ident for $builder:ident { $($own:tt)* }) => {
         $(#[$doc])*
         ///
-        /// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as
-        /// `4096` or `"16MiB"`.
+        /// The [module documentation](crate::config) describes the keys and their values.
         ///
         /// Requires the `serde` feature.
         #[derive(Clone, Debug, Default, Deserialize)]
@@ -206,31 +192,23 @@ macro_rules! consumer_config {
         #[non_exhaustive]
         pub struct $config {
             $($own)*
-            /// Wait for a missing topic instead of failing. `false` leaves the builder as it is.
             #[doc = concat!("See [`", stringify!($builder), "::wait_for_topic`].")]
             pub wait_for_topic: bool,
-            /// Read even if that takes messages from another member. `false` leaves the builder as it is.
             #[doc = concat!("See [`", stringify!($builder), "::ignore_other_members`].")]
             pub ignore_other_members: bool,
-            /// Add the text of a failure to its dead letter. `false` leaves the builder as it is.
             #[doc = concat!("See [`", stringify!($builder), "::dead_letter_details`].")]
             pub dead_letter_details: bool,
-            /// The long-poll time: how long a broker holds a request while it has no messages. At most 30 s.
             #[doc = concat!("See [`", stringify!($builder), "::poll_time`].")]
             #[serde(deserialize_with = "values::duration")]
             pub poll_time: Option<Duration>,
-            /// The prefetch limit, in messages.
             #[doc = concat!("See [`", stringify!($builder), "::max_buffered`].")]
             pub max_buffered: Option<usize>,
-            /// The prefetch limit, in bytes.
             #[doc = concat!("See [`", stringify!($builder), "::max_buffered_bytes`].")]
             #[serde(deserialize_with = "values::size")]
             pub max_buffered_bytes: Option<usize>,
-            /// The maximum body size after decompression.
             #[doc = concat!("See [`", stringify!($builder), "::max_body_bytes`].")]
             #[serde(deserialize_with = "values::size")]
             pub max_body_bytes: Option<usize>,
-            /// The maximum number of messages delivered per second.
             #[doc = concat!("See [`", stringify!($builder), "::max_rate`].")]
             pub max_rate: Option<u32>,
         }
@@ -255,38 +233,33 @@ consumer_config!(
     /// The settings of a [`PopConsumer`](crate::PopConsumer) in a configuration file, for
     /// [`PopConsumerBuilder::config`].
     ConsumerConfig for PopConsumerBuilder {
-        /// Where a new group begins: `earliest` or `latest`. See [`PopConsumerBuilder::start`].
+        /// `earliest` or `latest`. See [`PopConsumerBuilder::start`].
         #[serde(deserialize_with = "values::text")]
         pub start: Option<StartPosition>,
-        /// Receive each queue's messages in order. See [`PopConsumerBuilder::ordered`]. `false` leaves the
-        /// builder as it is.
+        /// See [`PopConsumerBuilder::ordered`].
         pub ordered: bool,
-        /// How long a delivered message is hidden from other consumers; 5 s to 3 days. See
-        /// [`PopConsumerBuilder::invisible_time`].
+        /// See [`PopConsumerBuilder::invisible_time`].
         #[serde(deserialize_with = "values::duration")]
         pub invisible_time: Option<Duration>,
-        /// The timeout of an ack. See [`PopConsumerBuilder::ack_timeout`].
+        /// See [`PopConsumerBuilder::ack_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub ack_timeout: Option<Duration>,
-        /// The number of delivery attempts before a message goes to the dead-letter queue. See
-        /// [`PopConsumerBuilder::max_attempts`].
+        /// See [`PopConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The backoff after handler errors, as a list such as `["1s", "1m"]`. See
-        /// [`PopConsumerBuilder::retry_delays`].
+        /// See [`PopConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
-        /// How long a handler may take. See [`PopConsumerBuilder::process_timeout`].
+        /// See [`PopConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
-        /// Which messages are received. See [`PopConsumerBuilder::filter`].
+        /// See [`PopConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
     }
 );
 
 impl PopConsumerBuilder {
-    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
-    /// validates them.
+    /// Applies the settings present in `config`. [`build`](Self::build) validates them.
     ///
     /// Requires the `serde` feature.
     pub fn config(self, config: &ConsumerConfig) -> Self {
@@ -306,41 +279,35 @@ consumer_config!(
     /// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for
     /// [`PullConsumerBuilder::config`].
     PullConsumerConfig for PullConsumerBuilder {
-        /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or
-        /// `2026-05-01T12:00:00Z`. See [`PullConsumerBuilder::start`].
+        /// `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See [`PullConsumerBuilder::start`].
         #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
-        /// What to do if the next offset is out of range: `earliest`, `latest` or `fail`. See
-        /// [`PullConsumerBuilder::invalid_offset`].
+        /// `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
         #[serde(deserialize_with = "values::text")]
         pub invalid_offset: Option<InvalidOffset>,
-        /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
+        /// See [`PullConsumerBuilder::commit_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub commit_interval: Option<Duration>,
-        /// Deliver a message only when all earlier messages in its queue are finished. See
-        /// [`PullConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        /// See [`PullConsumerBuilder::ordered`].
         pub ordered: bool,
-        /// The number of delivery attempts before a message goes to the dead-letter queue. See
-        /// [`PullConsumerBuilder::max_attempts`].
+        /// See [`PullConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The backoff after handler errors, as a list such as `["1s", "1m"]`. See
-        /// [`PullConsumerBuilder::retry_delays`].
+        /// See [`PullConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
-        /// How long a handler may take. See [`PullConsumerBuilder::process_timeout`].
+        /// See [`PullConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
-        /// Which messages are received. See [`PullConsumerBuilder::filter`].
+        /// See [`PullConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
-        /// The maximum number of in-flight pulls per queue. See [`PullConsumerBuilder::max_pulls_per_queue`].
+        /// See [`PullConsumerBuilder::max_pulls_per_queue`].
         pub max_pulls_per_queue: Option<usize>,
     }
 );
 
 impl PullConsumerBuilder {
-    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
-    /// validates them.
+    /// Applies the settings present in `config`. [`build`](Self::build) validates them.
     ///
     /// Requires the `serde` feature.
     pub fn config(self, config: &PullConsumerConfig) -> Self {
@@ -361,64 +328,52 @@ consumer_config!(
     /// The settings of a [`GroupConsumer`](crate::GroupConsumer) in a configuration file, for
     /// [`GroupConsumerBuilder::config`].
     GroupConsumerConfig for GroupConsumerBuilder {
-        /// A topic, a list of topics, or a table of topics with their filters, such as
-        /// `{"orders": "paid", "refunds": "*"}`. See [`GroupConsumerBuilder::subscribe`].
+        /// A topic, a list of topics, or a table of topics with their filters. See
+        /// [`GroupConsumerBuilder::subscribe`].
         #[serde(deserialize_with = "values::subscriptions")]
         pub subscribe: BTreeMap<String, MessageFilter>,
-        /// Where a queue without an offset begins: `earliest`, `latest`, `offset:42` or
-        /// `2026-05-01T12:00:00Z`. See [`GroupConsumerBuilder::start`].
+        /// `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See [`GroupConsumerBuilder::start`].
         #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
-        /// How the members divide the queues: `average`, `circular` or `consistent-hash`.
-        /// See [`GroupConsumerBuilder::strategy`].
+        /// `average`, `circular` or `consistent-hash`. See [`GroupConsumerBuilder::strategy`].
         #[serde(deserialize_with = "values::text")]
         pub strategy: Option<Allocation>,
-        /// Process each queue's messages in order. See [`GroupConsumerBuilder::ordered`]. `false` leaves the
-        /// builder as it is.
+        /// See [`GroupConsumerBuilder::ordered`].
         pub ordered: bool,
-        /// Process messages with the same sharding key in order; `ordered` takes precedence. See
-        /// [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
+        /// `ordered` takes precedence. See [`GroupConsumerBuilder::ordered_by_key`].
         pub ordered_by_key: bool,
-        /// Receive all messages, and keep the offsets in the file with this path. See
-        /// [`GroupConsumerBuilder::broadcast`]. `false` and `off` leave the builder as it is.
+        /// The path of the file of offsets. See [`GroupConsumerBuilder::broadcast`].
         #[serde(deserialize_with = "values::file")]
         pub broadcast: Option<PathBuf>,
-        /// The maximum number of delivery attempts per message. See [`GroupConsumerBuilder::max_attempts`].
+        /// See [`GroupConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// A fixed delay between delivery attempts; `retry_delays` takes precedence. See
-        /// [`GroupConsumerBuilder::retry_delay`].
+        /// `retry_delays` takes precedence. See [`GroupConsumerBuilder::retry_delay`].
         #[serde(deserialize_with = "values::duration")]
         pub retry_delay: Option<Duration>,
-        /// The backoff after failures, as a list such as `["1s", "1m"]`. See
-        /// [`GroupConsumerBuilder::retry_delays`].
+        /// See [`GroupConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
-        /// How long a handler may take. See [`GroupConsumerBuilder::process_timeout`].
+        /// See [`GroupConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
-        /// How long a queue's hand-over waits for running handlers. See
-        /// [`GroupConsumerBuilder::handover_timeout`].
+        /// See [`GroupConsumerBuilder::handover_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub handover_timeout: Option<Duration>,
-        /// How often to rebalance when there is no notification from a broker. See
-        /// [`GroupConsumerBuilder::rebalance_interval`].
+        /// See [`GroupConsumerBuilder::rebalance_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub rebalance_interval: Option<Duration>,
-        /// How often offsets are committed. See [`GroupConsumerBuilder::commit_interval`].
+        /// See [`GroupConsumerBuilder::commit_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub commit_interval: Option<Duration>,
-        /// How far a queue is read beyond its lowest unfinished offset. See
-        /// [`GroupConsumerBuilder::max_span`].
+        /// See [`GroupConsumerBuilder::max_span`].
         pub max_span: Option<u32>,
-        /// The maximum number of in-flight pulls per queue. See
-        /// [`GroupConsumerBuilder::max_pulls_per_queue`].
+        /// See [`GroupConsumerBuilder::max_pulls_per_queue`].
         pub max_pulls_per_queue: Option<usize>,
     }
 );
 
 impl GroupConsumerBuilder {
-    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
-    /// validates them.
+    /// Applies the settings present in `config`. [`build`](Self::build) validates them.
     ///
     /// Requires the `serde` feature.
     pub fn config(self, config: &GroupConsumerConfig) -> Self {

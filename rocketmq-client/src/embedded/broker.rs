@@ -49,8 +49,7 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// Any other request gets status 3, with a remark that names the request code. Apache's Java producer, push
 /// and pull consumers and admin client work as long as they stay within these requests.
 ///
-/// Pull and POP requests support long polling: they are held until a matching message arrives. Only tag
-/// filters are supported.
+/// Pull and POP requests support long polling and tag filters.
 ///
 /// A connection joins a consumer group by sending a heartbeat. Members are notified (40) when a member joins
 /// or leaves, or the group's topics change, unless they broadcast. The first heartbeat creates
@@ -68,19 +67,32 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 ///
 /// Delayed messages are delivered when they are due. A transactional message is delivered when it is
 /// committed. Signatures are checked only if [credentials] are set. All memory is bounded; see
-/// [`max_retained_bytes`]. [`stored`](Self::stored) returns the messages without a request, and
-/// [`wait_for_consumed`](Self::wait_for_consumed) waits until a group has processed them.
+/// [`max_retained_bytes`]. One connection can register up to 256 client ids, each with 1,024 groups. A
+/// `Client` has one id, and each of its `GroupConsumer`s has another.
 ///
-/// One connection can register up to 256 client ids. A `Client` has one, and each of its `GroupConsumer`s has
-/// another.
-///
-/// Each server can be given [faults](Self::set_faults), and can be [stopped](Self::stop) or
-/// [frozen](Self::freeze).
-///
-/// Masters can have [replicas](crate::EmbeddedBrokerBuilder::replicas), which serve message and offset reads
-/// with no replication lag.
+/// Masters can have [replicas](crate::EmbeddedBrokerBuilder::replicas), which serve message and offset reads.
+/// Each server can be given [faults](Self::set_faults), [stopped](Self::stop) or [frozen](Self::freeze).
 ///
 /// The servers run as tasks on the Tokio runtime that started them, until the broker is closed or dropped.
+///
+/// # Differences from a real broker
+///
+/// `docs/reference/embedded-broker.md` lists the main ones. Unlike this broker, a real one also:
+///
+/// - keeps the `TIMER_*` properties of a due message, so that a client which sends it again with its
+///   `TIMER_OUT_MS` gets it delivered at once;
+/// - limits the names of consumer groups to 120 characters in recent versions, instead of 255, and reports
+///   that a group with a longer name does not exist;
+/// - does not count received but unacked POP messages as lag;
+/// - makes any message that a client sends directly to a retry topic a dead letter while the group holds a
+///   queue lock;
+/// - loses a message's flag if its transaction is committed in answer to a check;
+/// - delivers the message after a second commit, or a commit after a rollback, instead of refusing that. The
+///   proxy drops such a commit;
+/// - starts a new group of Java's consumers at the end of an
+///   [old topic](crate::EmbeddedBrokerBuilder::old_topics).
+///
+/// With both, such a new group can skip a message that reaches an empty queue while it looks up its start.
 ///
 /// [`max_retained_bytes`]: crate::EmbeddedBrokerBuilder::max_retained_bytes
 /// [credentials]: crate::EmbeddedBrokerBuilder::credentials

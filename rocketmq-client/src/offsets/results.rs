@@ -104,7 +104,12 @@ impl<T> IntoIterator for OffsetResults<T> {
 
 /// A summary of the queues that failed in one call. Cheap to clone.
 ///
-/// The `Display` output includes the causes of the first five failures, so `source` returns `None`.
+/// The `Display` output includes the causes of the first five failures, so `source` returns `None`. The call
+/// logs it as the event `offset_requests_failed`, which consumers rate-limit or omit for their own calls.
+///
+/// For example, "32 of 64 queues have failed after 5000 ms (24 queued, 8 reading)" counts the queues by
+/// [`OffsetStage`]. A broker has left 8 requests unanswered, which is `max_reads_per_broker`, and its other
+/// queues have waited for those. It is frozen or unreachable, so a longer timeout would not help.
 #[derive(Clone)]
 pub struct OffsetsError(Arc<Summary>);
 

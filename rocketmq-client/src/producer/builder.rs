@@ -41,8 +41,7 @@ use crate::{
 /// A builder for a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder)
 /// and [`Client::producer`](crate::Client::producer).
 ///
-/// The [client settings](#client-settings), such as `namesrv` and `signer`, apply only to a builder from
-/// `Producer::builder`. On a builder from `Client::producer`, they make [`build`](Self::build) fail.
+/// The [client settings](#client-settings), such as `namesrv`, apply only to the former.
 #[derive(Clone)]
 #[must_use]
 pub struct ProducerBuilder {
@@ -153,14 +152,20 @@ impl ProducerBuilder {
     }
 
     /// Sets whether a send succeeds if its broker has stored the message, but reports that it has not flushed
-    /// or replicated it as configured. Default `false`. With `true`, the producer behaves like Java's, and
-    /// only [`SendReceipt::status`](crate::SendReceipt::status) shows that the message would be lost with
-    /// that broker.
+    /// or replicated it as configured. Default `false`. With `true`, as in Java, only
+    /// [`SendReceipt::status`](crate::SendReceipt::status) shows that. Requests and replies always accept
+    /// such a response.
     ///
-    /// By default, such an attempt fails with [`NotDurable`](crate::SendErrorKind::NotDurable), and the send
-    /// is retried at another broker if it may be. New sends avoid the broker. Those that cannot, wait for it
-    /// and fail with [`AwaitingDurability`](crate::SendErrorKind::AwaitingDurability), except for one at a
-    /// time that finds out whether it has recovered. Requests and replies always accept such a response.
+    /// By default, such an attempt fails with [`NotDurable`](crate::SendErrorKind::NotDurable), and new sends
+    /// avoid the broker. One message at a time, or one call of `send_batch`, probes it, with pauses that grow
+    /// from 100 ms to 1 s. A send with [`Duplicates::Forbid`] or a single attempt would fail with its probe.
+    /// While another broker works, it therefore probes only 30 s after the route lists the replica again, and
+    /// otherwise every three minutes.
+    ///
+    /// Sends that have no other broker wait, and fail with
+    /// [`AwaitingDurability`](crate::SendErrorKind::AwaitingDurability) at their timeout. They fail at once
+    /// if the probes have failed for longer than that, and the topic has a broker that works. With
+    /// [`WhenUnreachable::Fail`] or a single attempt, they wait only for a probe in flight.
     #[doc(alias("retryAnotherBrokerWhenNotStoreOK"))]
     pub const fn accept_not_durable(mut self, accepts: bool) -> Self {
         self.accepts_not_durable = accepts;
@@ -171,17 +176,18 @@ impl ProducerBuilder {
     /// message to another broker. Default [`Duration::MAX`]. The effective value is at most two thirds of the
     /// send's remaining time.
     ///
-    /// The earlier attempt continues until the send's deadline, and the first confirmation wins. An attempt
-    /// is not hedged while all other brokers are just as slow, while its write is making progress, or if
-    /// duplicates are forbidden. Timer messages and transactions are hedged only if you set this timeout.
+    /// The earlier attempt continues until the send's deadline, and the first confirmation wins. The hedged
+    /// request goes to a broker whose latency is less than half the time that the attempt has waited, or to
+    /// one without recent sends. An attempt is not hedged while its write is making progress, if it is bound
+    /// to a queue, or if duplicates are forbidden.
     ///
-    /// The hedged request goes to a broker whose latency is less than half the time that the attempt has
-    /// waited, or to a broker without recent sends. The receipt lists all attempts, with the confirmed one
-    /// last.
+    /// Timer messages and transactions are hedged only if you set this timeout, because a recall would cancel
+    /// only one copy, and a transaction would be delivered twice. By default they can therefore time out at a
+    /// broker that has just frozen.
     ///
     /// If a saturated connection has not started to write the request after this timeout, or after half of
-    /// the send's remaining time, the request is withdrawn and sent to such a broker instead. A queued
-    /// request whose response would arrive too late lets newer requests go first (load shedding).
+    /// the send's remaining time, the request is withdrawn and sent to such a faster broker, which causes no
+    /// duplicate.
     pub const fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
@@ -262,9 +268,8 @@ impl ProducerBuilder {
     }
 
     /// Enables compression of message bodies, for example with `Compression::default()` or
-    /// [`CompressionFormat::Lz4`](crate::CompressionFormat::Lz4). It is off by default, because compressing a
-    /// body takes longer than sending it over a fast network. The Java client compresses bodies of 4 KiB or
-    /// more. Go and Python consumers [read only zlib](crate::CompressionFormat).
+    /// [another format](crate::CompressionFormat), which not all consumers read. It is off by default,
+    /// because compressing a body takes longer than sending it over a fast network.
     ///
     /// A body is sent compressed if it is at least [`Compression::min_bytes`] long and compression shrinks
     /// it. `max_message_size` applies to the uncompressed size. Consumers decompress bodies automatically.
@@ -282,18 +287,15 @@ impl ProducerBuilder {
     /// Sets the function that handles transaction checks, which a broker sends when a transaction stays
     /// undecided for some time. The function receives the half message and returns the transaction's state.
     /// It is not called for a transaction that this producer still holds open, or has recently committed or
-    /// rolled back. By default there is no checker, and [`commit`](crate::Transaction::commit) waits until it
-    /// is confirmed.
+    /// rolled back. Default: none.
     ///
     /// The broker may ask any producer of the group, so the transaction may belong to another process,
     /// running or not. **That process may still be writing to the database, so return `Unknown` if you find
-    /// no row for a recent message.** By default, the broker checks up to 15 times and then discards the
-    /// message.
+    /// no row for a recent message.**
     ///
-    /// To receive checks, the producer stays registered with all brokers of its topics, however long it is
-    /// idle. This covers the configured [`topics`](Self::topics) once [`start`](crate::Producer::start) has
-    /// run, and the last 1,024 other topics that it sent to. The function is also called while a shutdown
-    /// waits, and is cancelled when that wait ends.
+    /// To receive checks, the producer stays registered with the brokers of the configured
+    /// [`topics`](Self::topics) once [`start`](crate::Producer::start) has run, and of the last 1,024 other
+    /// topics that it sent to. A check that is still running when a shutdown's wait ends is cancelled.
     ///
     /// Each check runs in its own task, limited by the transport's
     /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If the function panics or times out,
@@ -367,12 +369,22 @@ impl ProducerBuilder {
     }
 
     /// Limits the sends in flight, by number and by total body size. Further sends wait in FIFO order, within
-    /// their timeouts. Under overload, a send that could no longer be confirmed in time lets newer sends go
-    /// first. Default: no limit.
+    /// their timeouts. A batch counts as one send, and a message that is larger than the limit is sent alone.
+    /// Default: no limit.
     ///
     /// Without this limit, sends that exceed the limits of the [`TransportConfig`] fail immediately, so that
-    /// a service can shed load. With a lower limit here, the application can start any number of sends
-    /// concurrently. A batch counts as one send, and a message that is larger than the limit is sent alone.
+    /// a service can shed load. Sends that wait for an absent broker, or for one that lacks durability, may
+    /// then use half of the bytes of its `client_limit`, and further ones fail at once.
+    ///
+    /// # Overload
+    ///
+    /// A waiting send that could no longer be confirmed in time lets newer sends go first, here and at the
+    /// connection. Otherwise each would be about to time out when its turn came. It usually fails as
+    /// `NotSent`. Submitted messages with a sharding key keep their place.
+    ///
+    /// During a burst or a broker's pause, this can fail a few sends that would have been just in time. After
+    /// a long pause, the producer also expects slow responses for a while, so older sends can fail although
+    /// the broker has resumed. Set [`timeout`](Self::timeout) well above the longest pause that you expect.
     ///
     /// # Examples
     ///
@@ -393,10 +405,10 @@ impl ProducerBuilder {
     /// total size including properties. Further calls wait for capacity in FIFO order. Default 16,384
     /// messages and 32 MiB, minimum 1.
     ///
-    /// A message that is larger than the limit is accepted once all others have finished. This setting bounds
-    /// memory use. Even below it, `submit` accepts only what the brokers can store within the
-    /// [`timeout`](Self::timeout). Messages whose keys belong to a broker that is absent, unreachable or not
-    /// durable may use half of the limit.
+    /// A message that is larger than the limit is accepted once all others have finished. Messages whose keys
+    /// belong to a broker that is absent, unreachable or not durable may use half of the limit. Further calls
+    /// for that broker wait, which delays no concurrent call for another one. Messages that were accepted
+    /// before their broker froze keep their share until their timeout.
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
         self
@@ -477,26 +489,21 @@ impl ProducerBuilder {
 
 /// # Client settings
 ///
-/// These settings configure the client that [`Producer::builder`](crate::Producer::builder) creates for its
-/// producer.
-///
-/// **They fail on a builder from [`Client::producer`](crate::Client::producer)**, whose client already
-/// exists: [`build`](Self::build) then returns [`BuildError::ClientSetting`] with the name of the first such
-/// setting. Set them on the [`ClientBuilder`](crate::ClientBuilder) instead.
+/// These settings configure the client that [`Producer::builder`](crate::Producer::builder) creates. **On a
+/// builder from [`Client::producer`](crate::Client::producer)**, whose client already exists, they make
+/// [`build`](Self::build) fail with [`BuildError::ClientSetting`].
 impl ProducerBuilder {
-    /// Sets the name servers from a list, as [`ClientBuilder::namesrv`](crate::ClientBuilder::namesrv) does.
+    /// See [`ClientBuilder::namesrv`](crate::ClientBuilder::namesrv).
     pub fn namesrv(self, list: &str) -> Self {
         self.set_client("namesrv", |client| client.parse_name_servers(list))
     }
 
-    /// Sets the name servers from the environment, as
-    /// [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env) does.
+    /// See [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env).
     pub fn namesrv_from_env(self) -> Self {
         self.set_client("namesrv_from_env", ClientSettings::read_name_servers)
     }
 
-    /// Sets a URL that returns the name servers, as
-    /// [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url) does.
+    /// See [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url).
     ///
     /// Requires the `http-discovery` feature.
     #[cfg(feature = "http-discovery")]
@@ -504,19 +511,17 @@ impl ProducerBuilder {
         self.set_client("namesrv_url", |client| client.parse_name_server_url(url))
     }
 
-    /// Sets the name servers, as [`ClientBuilder::name_servers`](crate::ClientBuilder::name_servers) does.
+    /// See [`ClientBuilder::name_servers`](crate::ClientBuilder::name_servers).
     pub fn name_servers(self, peers: impl IntoIterator<Item = Peer>) -> Self {
         self.set_client("name_servers", |client| client.set_name_servers(peers))
     }
 
-    /// Sets where brokers can be reached, as
-    /// [`ClientBuilder::address_map`](crate::ClientBuilder::address_map) does.
+    /// See [`ClientBuilder::address_map`](crate::ClientBuilder::address_map).
     pub fn address_map(self, list: &str) -> Self {
         self.set_client("address_map", |client| client.addresses = AddressTranslation::parse(list))
     }
 
-    /// Sets a function that returns where a broker can be reached, as
-    /// [`ClientBuilder::translate_addresses`](crate::ClientBuilder::translate_addresses) does.
+    /// See [`ClientBuilder::translate_addresses`](crate::ClientBuilder::translate_addresses).
     pub fn translate_addresses(
         self,
         translate: impl Fn(&Peer) -> Option<Peer> + Send + Sync + 'static,
@@ -525,47 +530,43 @@ impl ProducerBuilder {
         self.set_client("translate_addresses", |client| client.addresses = Ok(addresses))
     }
 
-    /// Sets the namespace of topics and groups, as
-    /// [`ClientBuilder::namespace`](crate::ClientBuilder::namespace) does.
+    /// See [`ClientBuilder::namespace`](crate::ClientBuilder::namespace).
     pub fn namespace(self, name: impl Into<String>) -> Self {
         self.set_client("namespace", |client| client.namespace = Some(name.into()))
     }
 
-    /// Sets the namespace of requests, as [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2)
-    /// does.
+    /// See [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2).
     pub fn namespace_v2(self, name: impl Into<String>) -> Self {
         self.set_client("namespace_v2", |client| client.namespace_v2 = Some(name.into()))
     }
 
-    /// Sets the instance name in the client id, as
-    /// [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name) does.
+    /// See [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name).
     pub fn instance_name(self, name: impl Into<String>) -> Self {
         self.set_client("instance_name", |client| client.instance_name = Some(name.into()))
     }
 
-    /// Sets the header encoding, as [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding)
-    /// does.
+    /// See [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding).
     pub fn header_encoding(self, encoding: HeaderEncoding) -> Self {
         self.set_client("header_encoding", |client| client.encoding = Some(encoding))
     }
 
-    /// Sets the request signer, as [`ClientBuilder::signer`](crate::ClientBuilder::signer) does.
+    /// See [`ClientBuilder::signer`](crate::ClientBuilder::signer).
     #[doc(alias("ACL", "credentials"))]
     pub fn signer(self, signer: Arc<dyn Signer>) -> Self {
         self.set_client("signer", |client| client.signer = Some(signer))
     }
 
-    /// Configures the transport, as [`ClientBuilder::transport`](crate::ClientBuilder::transport) does.
+    /// See [`ClientBuilder::transport`](crate::ClientBuilder::transport).
     pub fn transport(self, config: TransportConfig) -> Self {
         self.set_client("transport", |client| client.transport = config)
     }
 
-    /// Sets the connector, as [`ClientBuilder::connector`](crate::ClientBuilder::connector) does.
+    /// See [`ClientBuilder::connector`](crate::ClientBuilder::connector).
     pub fn connector(self, connector: Arc<dyn Connector>) -> Self {
         self.set_client("connector", |client| client.connector = Some(connector))
     }
 
-    /// Encrypts all connections with TLS, as [`ClientBuilder::tls`](crate::ClientBuilder::tls) does.
+    /// See [`ClientBuilder::tls`](crate::ClientBuilder::tls).
     ///
     /// Requires the `tls` or `tls-no-provider` feature.
     #[cfg(feature = "tls-no-provider")]
@@ -573,21 +574,18 @@ impl ProducerBuilder {
         self.set_client("tls", |client| client.tls = Some(tls))
     }
 
-    /// Sets how long sharding keys keep their queues while a broker is absent, as
-    /// [`ClientBuilder::key_hold`](crate::ClientBuilder::key_hold) does.
+    /// See [`ClientBuilder::key_hold`](crate::ClientBuilder::key_hold).
     pub fn key_hold(self, time: Duration) -> Self {
         self.set_client("key_hold", |client| client.key_hold = time)
     }
 
-    /// Writes a trace record for each message to `topic`, as
-    /// [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic) does.
+    /// See [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic).
     pub fn trace_topic(self, topic: impl Into<Arc<str>>) -> Self {
         let topic = topic.into();
         self.set_client("trace_topic", |client| client.trace_topic = Some(topic))
     }
 
-    /// Adds the trace context to each message, as
-    /// [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
+    /// See [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry).
     ///
     /// Requires the `opentelemetry` feature.
     #[cfg(feature = "opentelemetry")]
@@ -595,8 +593,7 @@ impl ProducerBuilder {
         self.set_client("opentelemetry", |client| client.propagation = crate::observe::Propagation::ON)
     }
 
-    /// Sets the runtime for connections and background tasks, as
-    /// [`ClientBuilder::runtime`](crate::ClientBuilder::runtime) does.
+    /// See [`ClientBuilder::runtime`](crate::ClientBuilder::runtime).
     pub fn runtime(self, runtime: Handle) -> Self {
         self.set_client("runtime", |client| client.runtime = Some(runtime))
     }

@@ -6,10 +6,10 @@ use super::state::ProducerState;
 
 /// Sends messages. Clones are cheap and share the same producer.
 ///
-/// Each send has one time budget, which covers the route lookup, all attempts and the backoff between them.
-/// If an attempt does not reach its broker, or the broker cannot take the message, the send is retried at
-/// another broker. An attempt with an unknown outcome is retried, and a slow attempt is
-/// [hedged](crate::ProducerBuilder::attempt_timeout), only if [`Duplicates`](crate::Duplicates) allows it.
+/// Within its [`timeout`](crate::ProducerBuilder::timeout), a send is
+/// [retried](crate::ProducerBuilder::attempts) at another broker if one fails, and
+/// [hedged](crate::ProducerBuilder::attempt_timeout) if one is slow. Both can cause
+/// [`Duplicates`](crate::Duplicates).
 ///
 /// Sends go to healthy brokers in round-robin order. The following brokers are avoided, unless no other
 /// broker can take the message:

@@ -104,9 +104,8 @@ impl Producer {
     /// broker also reports success if it no longer has the message. The request is retried within the
     /// producer's `timeout`.
     ///
-    /// A handle covers one copy of the message. If the send was retried after a lost connection, another copy
-    /// may still be delivered: [`SendReceipt::may_have_duplicate`](crate::SendReceipt::may_have_duplicate)
-    /// tells you, and [`Duplicates::Forbid`](crate::Duplicates::Forbid) prevents it.
+    /// A handle covers one copy of the message, so a [duplicate](crate::SendReceipt::may_have_duplicate) may
+    /// still be delivered.
     ///
     /// Requires brokers of version 5.3.2 or later with `recallMessageEnable=true`, which is not their
     /// default.

@@ -48,9 +48,9 @@ use crate::{
 /// A future that resolves to the outcome of a [submitted](Producer::submit) message.
 ///
 /// A background task sends the message, whether this future is polled, kept or dropped. **That task needs a
-/// running runtime.** A current-thread runtime runs only inside `block_on`, so synchronous code must call
-/// [`flush`](Producer::flush) there, or use a runtime with a worker thread. If nobody awaits this future, a
-/// failure is still logged, and [`Producer::flush`] returns it.
+/// running runtime.** A current-thread runtime runs only inside `block_on`, so call
+/// [`flush`](Producer::flush) there. If nobody awaits this future, a failure is still logged, and `flush`
+/// returns it.
 #[derive(Debug)]
 #[must_use = "the message is sent in any case, but only this future reports its outcome"]
 pub struct PendingSend(BatchSlot);
@@ -81,15 +81,18 @@ impl Producer {
     /// call wait, and this wait has no time limit. If a route change has moved the key to another queue, the
     /// call also waits for the key's earlier messages.
     ///
+    /// This adapts to links of about 100 kB/s or more, but accepted messages can time out if the link
+    /// suddenly slows down. If slow responses limit the throughput, raise `timeout`. All topics share the
+    /// capacity, so give a topic its own producer if another topic's brokers must not hold it up.
+    ///
     /// # Batching
     ///
     /// Messages without a key are batched as described for [`AutoBatch`](crate::AutoBatch), with up to 128
     /// requests in flight. For messages with a key, each queue has one batch in flight and collects waiting
     /// messages in a second batch. While the second batch is full, this call waits. A message therefore waits
     /// for at most one request before its own, which counts as [`Stage::Admission`]. Choose a `timeout` of
-    /// more than twice the slowest response time.
-    ///
-    /// Each message of a batch keeps its own deadline, and a retry leaves out the expired ones.
+    /// more than twice the slowest response time, and a `max_in_flight` of at least the number of queues. A
+    /// large or delayed message fills a batch, so such messages may reach only half of the broker's rate.
     ///
     /// The task that sends a batch runs on a caller's runtime. If that runtime shuts down, the task moves to
     /// the runtime of another caller whose messages it holds. If there is none, the messages fail with
@@ -103,9 +106,8 @@ impl Producer {
     /// [`resume_key`](Self::resume_key). Other keys are not affected, unless 65,536 keys of the topic are
     /// paused.
     ///
-    /// If the connection is lost, the batch is resent, unless [`Duplicates`](crate::Duplicates) forbids it.
-    /// The first copies of its messages are in order. Duplicates have the same ids, and can be stored after
-    /// later messages.
+    /// A retry keeps the first copies of its messages in order, but their [`Duplicates`](crate::Duplicates)
+    /// can be stored after later messages.
     ///
     /// If a broker rejects a batch, it is resent key by key and then message by message, so only the keys of
     /// rejected messages are paused. A FIFO topic behind a proxy accepts only one key per request, which is

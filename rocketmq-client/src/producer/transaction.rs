@@ -40,8 +40,8 @@ use crate::{
 /// the checker. The broker can still ask other producers of the group. It discards the message after 15
 /// checks, which take about seven minutes by default.
 ///
-/// Dropping a transaction leaves it undecided. The broker then asks a producer of the group, whose
-/// [transaction checker](crate::ProducerBuilder::transaction_checker) decides.
+/// Dropping a transaction leaves the decision to a
+/// [transaction checker](crate::ProducerBuilder::transaction_checker) of the group.
 #[must_use = "consumers receive the message only after a commit"]
 pub struct Transaction {
     producer: Arc<ProducerState>,
@@ -89,11 +89,9 @@ impl Producer {
     /// [`Duration::ZERO`] does not wait. A shutdown waits for them too, but only counts those that are left.
     /// The end of a shutdown interrupts this wait.
     ///
-    /// A commit is usually confirmed by the time `commit` returns. Otherwise, and always behind Apache's
-    /// proxy, it is confirmed once the broker has sent a transaction check and the producer's response has
-    /// been accepted. With default settings, that takes up to a minute.
-    ///
-    /// The proxy confirms only that it accepted the response to a check.
+    /// A commit that the broker has not confirmed at once is confirmed when the producer's response to a
+    /// transaction check is accepted. Behind Apache's proxy, that only means that the proxy has accepted it.
+    /// A producer remembers up to 65,536 such commits.
     ///
     /// # Errors
     ///
@@ -141,7 +139,9 @@ impl Transaction {
     /// broker's next transaction check, typically 6 to 36 s after the transaction began.
     ///
     /// **With a checker**, this is the same as [`commit_without_waiting`](Self::commit_without_waiting),
-    /// because any producer of the group can answer the check.
+    /// because any producer of the group can answer the check. Behind the proxy, set a checker if the group
+    /// has several producers, since the broker asks only one in each round, or if the immunity period exceeds
+    /// a minute, since the first check can then come too late for this call.
     ///
     /// Like a send, it redials during an outage and follows a broker to a new address, within the producer's
     /// `timeout`.

@@ -144,8 +144,8 @@ impl SendReceipt {
         self.sent.may_have_duplicate
     }
 
-    /// The attempts, including failed ones. The confirmed attempt is listed last, even if hedged attempts
-    /// started after it. If there were more than sixteen, only the first eight and the last eight are listed.
+    /// The attempts, abridged as for [`SendError::attempts`](crate::SendError::attempts). The confirmed one
+    /// is listed last, even if hedged attempts started after it.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.sent.attempts.as_slice()

@@ -52,35 +52,35 @@ impl SendOptions {
         self
     }
 
-    /// Sets [`queue`](Self::queue), the only queue that the message may be sent to.
+    /// Sets [`queue`](Self::queue).
     #[must_use]
     pub fn with_queue(mut self, queue: MessageQueue) -> Self {
         self.queue = Some(queue);
         self
     }
 
-    /// Sets [`duplicates`](Self::duplicates), which decides whether an unknown outcome is retried.
+    /// Sets [`duplicates`](Self::duplicates).
     #[must_use]
     pub const fn with_duplicates(mut self, duplicates: Duplicates) -> Self {
         self.duplicates = Some(duplicates);
         self
     }
 
-    /// Sets [`attempts`](Self::attempts), the maximum number of requests.
+    /// Sets [`attempts`](Self::attempts).
     #[must_use]
     pub const fn with_attempts(mut self, attempts: NonZeroU32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// Sets [`attempt_timeout`](Self::attempt_timeout), the time after which an attempt may be hedged.
+    /// Sets [`attempt_timeout`](Self::attempt_timeout).
     #[must_use]
     pub const fn with_attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
         self.attempt_timeout = Some(attempt_timeout);
         self
     }
 
-    /// Sets [`when_unreachable`](Self::when_unreachable), which decides whether to wait during an outage.
+    /// Sets [`when_unreachable`](Self::when_unreachable).
     #[must_use]
     pub const fn with_when_unreachable(mut self, when_unreachable: WhenUnreachable) -> Self {
         self.when_unreachable = Some(when_unreachable);

@@ -51,23 +51,19 @@ use crate::{
 ///
 /// A message is sent in its own request if it:
 ///
-/// - has a delay, a priority, a lite topic or a sharding key;
+/// - has a delay, a priority, a lite topic, light message queues or a sharding key;
 /// - uses [`SendOptions`](crate::SendOptions) other than a deadline;
 /// - goes to a retry topic;
-/// - is the first without [keys](crate::Message::with_keys) for its topic and broker, since a compacted topic
-///   refuses such a message only if it comes alone. The rest of its batch waits for it;
 /// - probes a broker that has not replicated or flushed;
 /// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
 ///
 /// [`Producer::submit`](crate::Producer::submit) uses the same limits, and also batches messages with
 /// sharding keys.
 ///
-/// Messages without keys share a batch only if their remaining times differ by at most a tenth. The request
-/// times out at the earliest of their deadlines. The other messages then wait for a late response, or are
-/// retried without the expired ones. If the broker rejects a batch, its messages are resent individually. A
-/// batch that exceeds the broker's `maxMessageSize` is split, and the producer makes later batches smaller.
-///
-/// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
+/// Messages without sharding keys share a batch only if their remaining times differ by at most a tenth. The
+/// request times out at the earliest of their deadlines. The other messages then wait for a late response, or
+/// are retried without the expired ones. If the broker rejects a batch, its messages are resent individually.
+/// A batch that exceeds the broker's `maxMessageSize` is split, and the producer makes later batches smaller.
 ///
 /// # Examples
 ///
