@@ -93,14 +93,17 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     /// it](HandlerError::for_messages). A failed batch is therefore bisected: `process` is called for each
     /// half until the bad messages are isolated. This uses up no attempts, and takes about 14 extra calls for
     /// one bad message in 100. Because `process` can see a message several times, a failed call should leave
-    /// no side effects.
+    /// no side effects. If a message makes the handler hang, each call with it lasts for the whole
+    /// `process_timeout`.
     ///
     /// If all these calls fail, the consumer assumes an outage. It retries the batch as a whole, and bisects
     /// only one batch every 5 s until a call succeeds. A batch that fails with [`HandlerError::retry_after`]
     /// is also retried as a whole. Messages that would become dead letters are still tried individually,
     /// 0.1 s apart during an outage.
     ///
-    /// In an ordered consumer, the messages after a failed one wait for it.
+    /// In an ordered consumer, the messages after a failed one wait for it. They use up no attempt, except
+    /// those in the same batch of a [`PopConsumer`]. A batch that is filling occupies one handler slot. With
+    /// a rate limit, only one batch is filled at a time.
     ///
     /// From its third attempt on, an ordered message that holds up its whole batch is tried alone.
     fn run_batches<F, E>(

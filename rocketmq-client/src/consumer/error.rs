@@ -182,7 +182,8 @@ impl ReceiveError {
     }
 
     /// Returns whether the error will persist until someone intervenes: the cluster rejects the consumer's
-    /// credentials, filter or type, or a topic, group, queue or offset does not exist.
+    /// credentials, TLS handshake, filter or type, a topic, group, queue or offset does not exist, or POP
+    /// cannot read the topic ([`Compacted`](Self::Compacted), [`BatchTopic`](Self::BatchTopic)).
     /// [`Closed`](Self::Closed) is permanent too.
     ///
     /// Outages are not permanent. Neither is a broker, topic or group for which an operator has turned off

@@ -160,6 +160,10 @@ impl GroupConsumer {
     ///
     /// The call is optional: the first [`receive`](Self::receive) joins as well.
     ///
+    /// The group receives any message that is sent afterwards. That promise does not cover paused queues, or
+    /// those of a broker that refuses the consumer while another serves it, because the call does not wait
+    /// for them.
+    ///
     /// # Errors
     ///
     /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they
@@ -248,9 +252,8 @@ impl GroupConsumer {
     ///
     /// # Errors
     ///
-    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer or do not
-    /// know its group, a topic does not exist, or the consumer is closed. An open consumer keeps its queues,
-    /// and a later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
+    /// Returns only [permanent](ReceiveError::is_permanent) errors. An open consumer keeps its queues, and a
+    /// later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -363,9 +366,8 @@ impl GroupConsumer {
     /// [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at
     /// a time.
     ///
-    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the
-    /// bad messages reach the dead-letter queue. The handler can also [report which messages
-    /// failed](crate::HandlerError::for_messages).
+    /// [`MessageConsumer::run_batches`](crate::MessageConsumer::run_batches) describes what happens to a
+    /// failed batch.
     ///
     /// # Errors
     ///

@@ -141,11 +141,11 @@ use crate::{
 ///
 /// The broker delivers each message to one consumer, and hides it from the others for the [invisible
 /// time](PopConsumerBuilder::invisible_time). Unless the message is acknowledged by then, it is redelivered.
-/// If its last attempt fails (the 16th, unless [`PopConsumerBuilder::max_attempts`] is set), it is moved to
-/// the dead-letter queue `%DLQ%<group>`.
+/// If its [last attempt](PopConsumerBuilder::max_attempts) fails, it is moved to the dead-letter queue
+/// `%DLQ%<group>`.
 ///
-/// The consumer prefetches up to [`PopConsumerBuilder::max_buffered`] messages. An application that holds on
-/// to messages or stops receiving never blocks acks or the client's other requests.
+/// An application that holds on to messages or stops receiving never blocks acks or the client's other
+/// requests.
 ///
 /// The handle is cheap to clone. Dropping the last clone stops polling, and returns buffered messages to the
 /// brokers.
@@ -293,11 +293,7 @@ impl PopConsumer {
     ///
     /// # Errors
     ///
-    /// Returns a [permanent](ReceiveError::is_permanent) error immediately. Other errors are returned if they
-    /// persist after 10 s, even if only one broker is affected. With `wait_for_topic`, that includes a
-    /// missing topic. Slow servers do not cause an error.
-    ///
-    /// The consumer remains usable after an error, and `start` can be called again.
+    /// As for [`GroupConsumer::start`](crate::GroupConsumer::start).
     ///
     /// # Cancel safety
     ///
@@ -329,9 +325,8 @@ impl PopConsumer {
     ///
     /// # Errors
     ///
-    /// Returns only [permanent](ReceiveError::is_permanent) errors: all brokers reject the consumer, the
-    /// topic does not exist, or the consumer is closed. Transient failures are logged and reported by
-    /// [`status`](Self::status), while the consumer continues with the remaining brokers.
+    /// Returns only [permanent](ReceiveError::is_permanent) errors. Transient failures are logged and
+    /// reported by [`status`](Self::status), while the consumer continues with the remaining brokers.
     ///
     /// # Cancel safety
     ///
@@ -490,9 +485,8 @@ impl PopConsumer {
     /// [`receive_batch_within`](Self::receive_batch_within), and up to `concurrency` batches are processed at
     /// a time.
     ///
-    /// A failed batch is [split and processed again](crate::MessageConsumer::run_batches), so that only the
-    /// bad messages reach the dead-letter queue. The handler can also [report which messages
-    /// failed](crate::HandlerError::for_messages).
+    /// [`MessageConsumer::run_batches`](crate::MessageConsumer::run_batches) describes what happens to a
+    /// failed batch.
     ///
     /// # Errors
     ///

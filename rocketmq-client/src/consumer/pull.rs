@@ -49,12 +49,8 @@ use crate::{
 /// to clone.
 ///
 /// Each queue starts at the group's committed offset. The consumer tracks its offsets locally and commits
-/// them every [`PullConsumerBuilder::commit_interval`]. It commits the offset of the first unacknowledged
-/// message, so delivery is at least once: after a restart, a message is redelivered unless it was acked and
-/// an offset past it was committed.
-///
-/// The consumer prefetches up to [`PullConsumerBuilder::max_buffered`] messages. A message that cannot be
-/// decoded counts as failed; see [`PullConsumerBuilder::on_unreadable`].
+/// them every [`PullConsumerBuilder::commit_interval`]. Delivery is at least once, as [`PulledMessage::ack`]
+/// describes.
 ///
 /// Dropping the last handle stops fetching and commits the offsets in the background. Call
 /// [`shutdown`](Self::shutdown) before the process exits to wait for that commit.
@@ -154,12 +150,8 @@ impl PullConsumer {
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error is returned immediately. Any other error is returned
-    /// after 10 s, even if it affects only one broker. With `wait_for_topic`, a missing topic is also
-    /// reported after 10 s. Slow responses alone do not cause an error. A closed consumer returns
+    /// As for [`GroupConsumer::start`](crate::GroupConsumer::start). A closed consumer returns
     /// [`ReceiveError::Closed`].
-    ///
-    /// An error does not close the consumer, and this method can be called again.
     ///
     /// # Cancel safety
     ///
@@ -192,13 +184,9 @@ impl PullConsumer {
     ///
     /// # Errors
     ///
-    /// Fails if the topic or a queue does not exist, if all brokers refuse to deliver messages, or if an
-    /// offset is out of range and [`InvalidOffset::Fail`](crate::InvalidOffset::Fail) is set. The consumer
-    /// keeps reading the other queues, so a later call can succeed. A closed consumer returns
-    /// [`ReceiveError::Closed`].
-    ///
-    /// Failures that are not [permanent](ReceiveError::is_permanent) are not returned. They are logged, and
-    /// reported by [`status`](Self::status).
+    /// Returns only [permanent](ReceiveError::is_permanent) errors, including an offset that is out of range
+    /// with [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The consumer keeps reading the other queues,
+    /// so a later call can succeed. Transient failures are logged and reported by [`status`](Self::status).
     ///
     /// # Cancel safety
     ///
@@ -211,8 +199,7 @@ impl PullConsumer {
     /// total. Does not wait for the batch to fill.
     ///
     /// A batch is also complete once its decompressed bodies reach
-    /// [`PullConsumerBuilder::max_buffered_bytes`], so it exceeds that limit by less than one body. For large
-    /// batches, use [`receive_batch_within`](Self::receive_batch_within).
+    /// [`PullConsumerBuilder::max_buffered_bytes`].
     ///
     /// Messages from the same queue are in offset order. A batch can span several queues, unless the consumer
     /// is [ordered](PullConsumerBuilder::ordered). Each message must be acked individually.
@@ -303,9 +290,8 @@ impl PullConsumer {
     /// Like [`run`](Self::run), but processes batches, up to `concurrency` at a time. Batches are collected
     /// as in [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// A failed batch is [split and retried](crate::MessageConsumer::run_batches), so that only a bad message
-    /// reaches the dead-letter queue. The handler can also [specify which messages
-    /// failed](crate::HandlerError::for_messages).
+    /// [`MessageConsumer::run_batches`](crate::MessageConsumer::run_batches) describes what happens to a
+    /// failed batch.
     ///
     /// # Errors
     ///
@@ -435,9 +421,9 @@ impl PullConsumer {
     /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be
     /// committed.
     ///
-    /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of
-    /// `bound` if it is shorter than 4 s. Unlike [`Client::shutdown`](crate::Client::shutdown), this method
-    /// does not wait for messages from [`receive`](Self::receive) that the application has not acked yet.
+    /// Handlers are cancelled as in [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown). Unlike
+    /// [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from
+    /// [`receive`](Self::receive) that the application has not acked yet.
     ///
     /// # Cancel safety
     ///

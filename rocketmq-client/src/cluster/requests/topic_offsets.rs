@@ -2,12 +2,13 @@
 //!
 //! These requests are a shortcut. A server may refuse them, and their responses may leave queues out, so
 //! callers read the remaining queues one by one. They must not be used for a static topic, because they
-//! describe its physical queues. Consumers do not use them: they need a further permission, and take one of
-//! the broker's admin threads.
+//! describe the broker's own queues, whose ids and offsets differ from that topic's. Consumers do not use
+//! them: they need a further permission, and take one of the broker's admin threads.
 //!
 //! The list of a group's offsets has a 0 both for a commit of 0 and for a queue without a commit. A second
-//! list, of time lags, tells most of them apart. For it the broker looks up the group's next message: the one
-//! at the committed offset, or at -1 if there is no commit.
+//! list (`GetTimeSpans`) tells most of them apart. It has the store time of the group's *next message* in
+//! each queue, which the broker looks up at the committed offset, or at -1 if there is no commit. So whether
+//! the broker finds that message shows what the 0 means:
 //!
 //! | the queue | the next message | the 0 stands for |
 //! |---|---|---|
@@ -107,7 +108,7 @@ impl QueueOffsets<'_> {
         Ok(meanings)
     }
 
-    /// False if another broker has taken over the address.
+    /// Whether the listed `queue` is at the expected broker. It is not if another has taken over the address.
     fn is_own(&self, queue: &QueueName) -> bool {
         queue.broker_name == self.broker
     }

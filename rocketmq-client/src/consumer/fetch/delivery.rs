@@ -1,8 +1,21 @@
 //! A pulled message in progress, and how it is *settled*: acked, retried, dead-lettered or returned.
 //!
-//! `fetch::receive` creates a [`Fetched`], and the application or a handler's worker settles it. The message
-//! carries a ticket from the buffer, which is returned exactly once. If nothing else returns the ticket,
-//! `Drop` does. A retry *in place* puts the message back into the local buffer, not into the retry topic.
+//! `fetch::receive` takes a message from the consumer's buffer and wraps it in a [`Fetched`]. The application
+//! or the task that runs a handler then settles it.
+//!
+//! The buffer counts the message as in progress until it gets back the message's [`Ticket`], which names its
+//! queue and its place there. [`Fetched::end`] returns the ticket exactly once, at the latest in `Drop`, with
+//! one of three outcomes:
+//!
+//! - *Finished*: the committed offset may pass the message. It was acked, or a broker has stored a copy in
+//!   the retry topic or the dead-letter queue.
+//! - *Put back*: the buffer delivers it again. After a failure, this is called a retry *in place*.
+//! - *Abandoned*: it is not delivered again, and holds back the committed offset. This happens if the
+//!   application drops a message of an unordered `PullConsumer`.
+//!
+//! Two kinds of message are special. An [`Undeliverable`] one never reaches the application, because it is
+//! unreadable or is a retry outside the subscriptions. One that an *operator* has pushed with
+//! `mqadmin queryMsgById` is processed once, and the operator gets the result.
 
 use std::{
     ops::Deref,
@@ -39,12 +52,14 @@ use crate::{
 /// this value is dropped before it reaches the application, the message returns to the buffer.
 pub(crate) struct Fetched {
     message: ReceivedMessage,
+    /// The consumer's shared state. Its `window` is the lock around the buffer.
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) ticket: Ticket,
     /// Whether the ticket was returned. Relaxed ordering is enough: concurrent changes are swaps, and the
     /// flag guards no other data.
     has_ended: AtomicBool,
     custody: Custody,
+    /// Records the processing for the message trace, if tracing is on and the application has the message.
     traced: Option<Box<TracedProcessing>>,
     /// When the processing began. `None` once a failure is recorded, or if the consumer keeps no statistics.
     began: Option<Instant>,
@@ -86,7 +101,7 @@ impl Fetched {
         &self.fetcher.topics[self.ticket.queue.topic]
     }
 
-    /// Marks the message as passed to the application, which must settle it.
+    /// Marks the message as passed to the application. A shutdown then waits until it is settled.
     pub(super) fn lend(&mut self) {
         let Fetcher { client, group, deliveries, .. } = &*self.fetcher;
         deliveries.unsettled.add();

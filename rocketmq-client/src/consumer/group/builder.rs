@@ -91,6 +91,12 @@ impl GroupConsumerBuilder {
 
     /// Subscribes to a topic. At least one topic is required, and each may be added only once. Messages that
     /// do not match `filter` count as processed. For a name in a `&String`, pass `name.as_str()`.
+    ///
+    /// A retry whose topic or tag is outside the subscriptions is sent back, with the broker's delays of 30 s
+    /// to 2 hours. It becomes a dead letter after attempt 17, or [`max_attempts`](Self::max_attempts) if that
+    /// is higher. An SQL filter covers all retries of its topic, and a subscription to a dead-letter queue
+    /// covers all retries. A Java program that forwards a retry to another topic should remove its property
+    /// `RETRY_TOPIC`, or the copy's own retries can name the earlier topic.
     pub fn subscribe(mut self, topic: impl Into<Arc<str>>, filter: MessageFilter) -> Self {
         self.subscriptions.push((topic.into(), filter));
         self
@@ -99,13 +105,6 @@ impl GroupConsumerBuilder {
     /// Sets where to start in a queue for which the group has no committed offset. Default
     /// [`QueuePosition::Earliest`], so unlike in Java, a new group reads all stored messages. The default of
     /// a [broadcasting](Self::broadcast) member is [`QueuePosition::Latest`].
-    ///
-    /// `Latest` applies only to a new group. If another queue of the topic has a committed offset, or a
-    /// broker cannot be queried, the queue starts at its first message. An existing group looks new, and
-    /// skips its backlog, if all its offsets are at brokers that are missing from the route.
-    ///
-    /// Java's members start a queue at offset 0 while the broker still has that message in memory. So does
-    /// `Latest`, if the group has a member of another library or the broker withholds the queue's end.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = Some(position);
         self
@@ -121,7 +120,8 @@ impl GroupConsumerBuilder {
     /// Default: unordered.
     ///
     /// The member locks its queues at the brokers, and stops delivering from a queue as soon as its lock may
-    /// have expired. If a member crashes, its queues stall for up to 60 s. A failed message is retried *in
+    /// have expired. A broker forgets its locks when it restarts, so the member locks again on each new
+    /// connection. If a member crashes, its queues stall for up to 60 s. A failed message is retried *in
     /// place*: this member redelivers it from its buffer, and the messages behind it wait.
     pub fn ordered(mut self) -> Self {
         self.fetch.order = Order::Queue;
@@ -137,6 +137,10 @@ impl GroupConsumerBuilder {
     /// If the buffer fills up with messages that wait behind stuck keys, and no message of their queue
     /// finishes for 10 s, the waiting messages are evicted so that other keys can continue. Once a stuck key
     /// is free again, its messages are read from the broker a second time.
+    ///
+    /// A queue has only one committed offset. Before a hand-over, the member therefore processes a slow key's
+    /// messages up to the point that the other keys have reached. If the key is stuck, the next owner
+    /// receives the messages that overtook it again.
     pub fn ordered_by_key(mut self) -> Self {
         self.fetch.order = Order::ShardingKey;
         self
@@ -159,7 +163,13 @@ impl GroupConsumerBuilder {
     /// `file`. Default: the members divide the queues.
     ///
     /// Each member needs its own file, on storage that survives a restart. A missing file is created. The
-    /// member also uses `<file>.lock` and `<file>.tmp`.
+    /// member also uses `<file>.lock` and `<file>.tmp`. The file may have up to 64 MiB, and is written
+    /// without indentation if it would not fit otherwise.
+    ///
+    /// If the file lists brokers that are not in the route, the member warns, and reads any queue without an
+    /// offset from its first message, unless `start` is a time or an offset. A static topic's queue is
+    /// identified by its number. If an earlier release has written several entries for it, the one of its
+    /// current broker counts, or else the lowest.
     ///
     /// A failed message is retried in place. The members share the group's dead-letter queue, where each of
     /// them stores its own copy of a message that it gives up.
@@ -279,7 +289,7 @@ impl GroupConsumerBuilder {
     /// Use at least twice the number of queues that the member owns. If the limit is below the number of
     /// queues, each previously idle queue can exceed it by one message.
     ///
-    /// A stuck ordered queue does not stall the others: whatever it has buffered beyond its equal quota
+    /// A stuck or paused queue does not stall the others: whatever it has buffered beyond its equal quota
     /// counts toward neither this limit nor the byte limit. Together, stuck queues can therefore exceed an
     /// explicit limit by half, or the default by one response each.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
@@ -290,14 +300,16 @@ impl GroupConsumerBuilder {
     /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
     /// For ordered batches, the default grows until each queue can buffer two batches, up to 64 MiB. A limit
-    /// that is set here does not grow.
+    /// that is set here does not grow. Only one queue keeps a whole failed batch. The others keep their part
+    /// of this limit, and fetch the rest again once a message has succeeded, with attempts counted from 1.
     ///
     /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded
     /// by responses to long polls that the broker was holding, and by responses that are much larger than the
-    /// previous one.
+    /// previous one. That can add one response for each queue, which brokers limit to 256 KiB by default.
     ///
     /// Small messages count twice, because they stay in the memory of their response, which can be twice as
-    /// large as its content. Bodies stay compressed in the buffer.
+    /// large as its content. Bodies stay compressed in the buffer, and may expand to
+    /// [`max_body_bytes`](Self::max_body_bytes) on delivery.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.set_max_buffered_bytes(bytes);
         self
@@ -311,7 +323,7 @@ impl GroupConsumerBuilder {
     /// and for 3 s after a failed pull.
     ///
     /// With a filter that passes more than about one message in 25, these pulls overlap, and fetch about a
-    /// third more than is needed.
+    /// third more than is needed. The extra copies are not delivered. A limit of 1 avoids them.
     #[doc(alias("pipelining", "depth"))]
     pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
         self.fetch.max_pulls = pulls;
@@ -347,8 +359,21 @@ impl GroupConsumerBuilder {
     ///
     /// By default, a queue waits in front of a message that the consumer's tags reject and another member
     /// wants. With an SQL filter, the whole topic waits while another member has no filter. The consumer
-    /// stays ready, and its [status](crate::ConsumerStatus::conflicts) names that member. A member with an
-    /// SQL filter, or one whose filter cannot be found out, makes no consumer wait.
+    /// still delivers what it has buffered, and its [status](crate::ConsumerStatus::conflicts) names that
+    /// member. It does not wait in these cases:
+    ///
+    /// - One filter is an SQL expression, and the other is an SQL expression or a list of tags.
+    /// - The two read disjoint queues, or one of them broadcasts or is read-only.
+    /// - The other member is not registered, or is a pull or POP consumer of 0.1.9.
+    /// - The consumer lacks `GET` on the group.
+    /// - The other member cannot be asked: behind the proxy, at the embedded broker, or while it is frozen.
+    ///   Among `GroupConsumer`s since 0.3.0, the filter that the server has stored still counts, which is the
+    ///   widest if each includes the narrower ones. Behind the proxy, a member notices a new one within its
+    ///   `rebalance_interval`.
+    ///
+    /// A consumer that might have to wait asks the other members before it first reads, for at most 22 s.
+    /// Later it asks each member that joins, and one other every 5 minutes. It asks one at a time, and a
+    /// frozen member takes 10 s, during which a new member's messages can be skipped.
     pub const fn ignore_other_members(mut self) -> Self {
         self.common.ignores_members = true;
         self
@@ -366,6 +391,10 @@ impl GroupConsumerBuilder {
     /// Such a message never reaches the application. The attempt is logged, counted and fails, and the next
     /// one follows after 1 s, until [`max_attempts`](Self::max_attempts) makes the message a dead letter. The
     /// callback should not block. Panics are caught.
+    ///
+    /// A member that uses the retry topic makes a dead letter at once if a body does not match its checksum,
+    /// because a retry would get a new checksum. An unreadable batch, or a record whose header is corrupt,
+    /// cannot become a dead letter. It holds back the committed offset until it is skipped.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.common.on_unreadable = Some(Arc::new(report));
         self

@@ -15,6 +15,19 @@ pub enum QueuePosition {
     /// The oldest message that the broker still stores.
     Earliest,
     /// The end of the queue, so that only new messages are received.
+    ///
+    /// As a start position, this is the end at the moment when the consumer started, and applies only to a
+    /// group without an offset in any of the topic's queues. An existing group looks like that, and skips its
+    /// backlog, if all its offsets are at brokers that are missing from the route. The consumer starts
+    /// earlier in these cases:
+    ///
+    /// - A queue starts at its first message if another queue has a committed offset, if a broker cannot be
+    ///   queried, or if the consumer has waited for the topic.
+    /// - Java's members start a queue at offset 0 while the broker still has that message in memory. So does
+    ///   a group or POP consumer if a broker lists a member of another library, or does not list the members.
+    ///   Any consumer does if the broker withholds the queue's end.
+    /// - If the first route lookup fails, or the consumer cannot ask for the end within 5 s, it goes back
+    ///   from the queue's last message by the length of that delay.
     Latest,
     /// The first message stored at or after this time, according to the broker's clock.
     Time(SystemTime),

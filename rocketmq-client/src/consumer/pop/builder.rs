@@ -71,8 +71,8 @@ impl PopConsumerBuilder {
     /// Sets where the group begins if it has not consumed the topic before. Default
     /// [`StartPosition::Earliest`], so unlike in Java, a new group reads all stored messages.
     ///
-    /// Even with [`StartPosition::Latest`], a queue without an offset starts at its first message if another
-    /// queue of the topic has a committed offset, or a broker cannot be queried.
+    /// [`StartPosition::Latest`] has the same exceptions as
+    /// [`QueuePosition::Latest`](crate::QueuePosition::Latest).
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self
@@ -88,13 +88,21 @@ impl PopConsumerBuilder {
     /// with a [sharding key](crate::Message::with_sharding_key). If the topic stores a batch as one record,
     /// its messages are delivered together.
     ///
-    /// The consumer extends the [invisible time](Self::invisible_time) of waiting messages, so nearly all of
-    /// it remains when they are delivered.
+    /// The consumer extends the [invisible time](Self::invisible_time) of waiting messages, so they use up no
+    /// attempts, unless they are in a failed batch. If no handler becomes free for five invisible times, it
+    /// assumes that they hang. It stops polling, and returns the waiting messages so that another consumer
+    /// can take over. The broker counts that as an attempt, so a message is returned only in its first
+    /// attempt, and only if `max_attempts` allows another.
     ///
     /// Each queue is polled separately, for as many messages as the application consumes from it in a second,
     /// up to 32. If [`max_buffered`](Self::max_buffered) is set, a request is also limited to the queue's
     /// quota of that limit. The next message is delivered without waiting for the broker to confirm the
     /// previous ack, so after a crash several messages may be redelivered, in order.
+    ///
+    /// During a backlog, the next request is sent before the last acks have arrived, which saves a round
+    /// trip. A broker sometimes misses those acks, and then answers after up to 70 ms. With a broker on the
+    /// same machine, that affects about 5 % of the requests, and costs a single queue 40 % of its rate. With
+    /// a round trip of 1 ms more, asking early is already faster.
     pub const fn ordered(mut self) -> Self {
         self.order = DeliveryOrder::PerQueue;
         self
@@ -114,10 +122,11 @@ impl PopConsumerBuilder {
     /// Reads even if that takes messages from another member of the group. **The group can then lose
     /// messages.** Default: off.
     ///
-    /// By default, the consumer reads nothing while another member has a tag that its own filter lacks, or
-    /// has no filter although it has one. It stays ready, and its [status](crate::ConsumerStatus::conflicts)
-    /// names that member. An unordered consumer also waits while another member pulls the topic, and for up
-    /// to 35 s after that.
+    /// By default, the consumer reads nothing while another member wants messages that its filter rejects,
+    /// with the exceptions listed at
+    /// [`GroupConsumerBuilder::ignore_other_members`](crate::GroupConsumerBuilder::ignore_other_members). An
+    /// unordered consumer also waits while another member pulls the topic, and for up to 35 s after that.
+    /// That includes a broadcasting member, and a pull consumer as soon as it is built.
     pub const fn ignore_other_members(mut self) -> Self {
         self.common.ignores_members = true;
         self
@@ -160,10 +169,11 @@ impl PopConsumerBuilder {
     /// - a call of [`Delivery::retry_after`](crate::Delivery::retry_after);
     /// - a message that [cannot be decoded](Self::on_unreadable);
     /// - a delivery that is dropped without an ack. Its message is moved when this consumer receives it
-    ///   again.
+    ///   again. Another consumer does not know of the failure, and delivers it once more.
     ///
-    /// Brokers also count deliveries that never reach the application, such as those in the buffer of a
-    /// process that crashes. Such a message is still handed out, so its attempt can exceed this number.
+    /// Brokers also count deliveries that never reach the application, such as those that expire in the
+    /// buffer, or are in the buffer of a process that crashes. Such a message is still handed out, so its
+    /// attempt can exceed this number.
     #[doc(alias("retry", "DLQ"))]
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.retry.max_attempts = Some(attempts);
@@ -214,14 +224,11 @@ impl PopConsumerBuilder {
 
     /// Sets the number of buffered bytes at which prefetching stops. Default 16 MiB, at least 1.
     ///
-    /// The limit covers the buffer and all responses in flight, including the first ones. It can be exceeded
-    /// by responses to long polls that the broker was holding, and by responses that are much larger than the
-    /// previous one.
+    /// The limit covers the buffer and all responses in flight. It can be exceeded by responses to long polls
+    /// that the broker was holding, and by a response of up to 32 messages that are much larger than the
+    /// previous ones.
     ///
     /// Bodies and properties count at their stored size. A compressed body is decompressed only on delivery.
-    ///
-    /// A request is sized by the last response. If messages suddenly get much larger, one response can have
-    /// up to 32 of them.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.set_max_buffered_bytes(bytes);
         self

@@ -214,6 +214,7 @@ impl Delivery {
     ///
     /// This does not count as a failure, and never creates a dead letter. With a broker of version 5.5, the
     /// redelivery has the same [`attempt`](ReceivedMessage::attempt) number, unless the consumer is ordered.
+    /// The same holds for messages that a shutdown returns.
     ///
     /// # Errors
     ///

@@ -43,8 +43,7 @@ impl PullConsumerBuilder {
     /// Sets the queues to read. There must be at least one, and all must belong to the consumer's topic.
     /// Default: all readable queues of the topic, including queues that are added later.
     ///
-    /// Pull consumers in the same group do not divide the queues among themselves: every consumer that reads
-    /// a queue receives all of its messages.
+    /// Pull consumers in the same group do not divide the queues: each receives all messages of its queues.
     ///
     /// A static topic's queue is identified by its number, and is followed when it moves to another broker.
     pub fn queues(mut self, queues: impl IntoIterator<Item = MessageQueue>) -> Self {
@@ -65,10 +64,8 @@ impl PullConsumerBuilder {
     /// Default [`QueuePosition::Earliest`]: a new group reads all stored messages, and a consumer that never
     /// commits reads them at each start.
     ///
-    /// With [`QueuePosition::Latest`], the consumer receives the messages sent after it started, including
-    /// those in queues that are added later. That applies only to a new group. If the group has an offset for
-    /// any of the consumer's other queues, or if a broker cannot be queried, the queue starts at its first
-    /// message.
+    /// For [`QueuePosition::Latest`], only the offsets in the consumer's own [`queues`](Self::queues) decide
+    /// whether the group is new.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = Some(position);
         self
@@ -162,32 +159,18 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets how many messages are prefetched across all queues. Default 1,024, plus up to 4,096 in [pipelined
-    /// pulls](Self::max_pulls_per_queue) while the application keeps up. An explicit limit includes the
-    /// pipelined pulls.
-    ///
-    /// The default grows to 32 messages for each queue that has a backlog, even if the application is slow.
-    /// For ordered batches, it grows to two batches per queue, but at most 2,048 messages per queue.
-    /// [`max_buffered_bytes`](Self::max_buffered_bytes) still applies.
-    ///
-    /// If the limit is lower than the number of queues, each idle queue can add one message beyond the limit.
+    /// Sets how many messages are prefetched across all queues. Default 1,024. The default grows, and the
+    /// limit can be exceeded, as described at
+    /// [`GroupConsumerBuilder::max_buffered`](crate::GroupConsumerBuilder::max_buffered).
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.settings.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of buffered bytes at which prefetching pauses. Default 16 MiB.
-    ///
-    /// For ordered batches, the default grows until each queue can buffer two batches, up to 64 MiB. A limit
-    /// that is set here does not grow.
-    ///
-    /// The limit covers the buffer and the responses in flight, including the first responses after the
-    /// start. It can be exceeded by responses to long polls, and by a response that is much larger than the
-    /// previous one.
-    ///
-    /// Small messages count double, because they stay in their response's allocation, which can be twice as
-    /// large as its content. Bodies stay compressed in the buffer.
+    /// Sets the number of buffered bytes at which prefetching pauses. Default 16 MiB. See
+    /// [`GroupConsumerBuilder::max_buffered_bytes`](crate::GroupConsumerBuilder::max_buffered_bytes) for what
+    /// counts, and when the default grows.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.set_max_buffered_bytes(bytes);
         self

@@ -22,10 +22,8 @@
 //! - It is *idle* while it expects no response: from `rest` until the next response or failure, or during a
 //!   pause. The error of an idle source is ignored.
 //!
-//! A consumer is *ready* when each required topic has its sources and a route whose brokers allow reading,
-//! and each source is positioned, refused or idle. This is what a start waits for. The public
-//! `ConsumerStatus::is_ready` is a different test, for health probes: the consumer is `Running`, not all its
-//! brokers are failing, and it has no `run_error`.
+//! A start waits until the consumer is *ready*, as [`state`] defines it. The public
+//! `ConsumerStatus::is_ready` is a different test, for health probes.
 //!
 //! The consumer's own state only moves forward, and may skip steps:
 //!

@@ -1,11 +1,19 @@
 //! How the queues of a consumer divide its buffer. A queue's part of the capacity is its *quota*.
 //!
-//! Each queue can always fill an equal quota, so a stuck queue does not block the others. While the buffer is
-//! less than half full, queues with a backlog may borrow more, so that one hot queue among many idle queues
-//! still gets full responses.
+//! The capacity is `max_buffered` messages and `max_buffered_bytes` bytes. A queue is not pulled while it has
+//! filled its quota. This module only calculates sizes: the buffer enforces the quotas, and `flow::window`
+//! enforces the capacity, by reserving room for each request.
 //!
-//! An ordered batch comes from one queue, so the default limits grow until each quota fits two batches. The
-//! default message limit also grows to one response for each queue with a backlog.
+//! Each queue can always fill an equal quota, so a stuck queue does not block the others. While the buffer is
+//! less than half full, queues with a *backlog*, that is, unread messages at their broker, may borrow more.
+//! One busy queue among many idle queues therefore still gets full responses.
+//!
+//! Limits that the application has not set grow in two cases:
+//!
+//! - An ordered consumer's batch comes from one queue, so each quota has to fit two batches
+//!   ([`Quotas::min_capacity`]).
+//! - Each queue with a backlog gets room for one response, so that the queues need not take turns
+//!   ([`Quotas::backlog_capacity`]).
 
 use crate::consumer::{
     flow::window::{Prefetch, Size},
@@ -14,8 +22,11 @@ use crate::consumer::{
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quotas {
+    /// The configured capacity.
     limits: Size,
+    /// `Fixed` if the application has set the message limit, which then never grows.
     prefetch: Prefetch,
+    /// How far batches may raise the byte limit.
     max_grown_bytes: usize,
     queues: usize,
     /// The number of messages in two ordered batches. Zero without such batches.
@@ -30,7 +41,7 @@ pub(super) struct Quotas {
     buffered: Size,
     /// The number of queues that have a backlog at their broker.
     backlogs: usize,
-    /// The size of one message from each of those queues.
+    /// The sum of `Usage::pulled_bytes` over those queues.
     backlog_bytes: usize,
 }
 
@@ -39,7 +50,7 @@ pub(super) struct Quotas {
 pub(super) struct Usage {
     pub(super) buffered: Size,
     pub(super) has_backlog: bool,
-    /// The bytes for each message in the queue's last response.
+    /// The average size of a message in the queue's last response.
     pub(super) pulled_bytes: usize,
 }
 
@@ -66,6 +77,7 @@ impl Quotas {
         }
     }
 
+    /// Recalculates the equal quota, and the capacity that batches need, for this number of `queues`.
     pub(super) fn divide_among(&mut self, queues: usize) {
         self.queues = queues;
         let for_batches = self.batch_messages * queues;
@@ -104,12 +116,12 @@ impl Quotas {
         self.min_capacity
     }
 
-    /// One full response for each queue with a backlog, and the `speculative` messages that idle queues have
-    /// reserved, as far as they all fit into the byte limit. Zero if the application has set the message
-    /// limit.
+    /// The number of messages that the buffer should have room for: one full response for each queue with a
+    /// backlog, plus the `speculative` messages that long polls of idle queues have reserved. It is capped at
+    /// what fits into the byte limit, and is zero if the application has set the message limit.
     ///
-    /// The window's reservations cannot enforce the byte limit here. They expect a response like the last
-    /// one, and a backlog begins with the small response to a long poll.
+    /// The cap is needed because a request reserves bytes by the size of the previous response. A backlog
+    /// begins with the small response to a long poll, so its first requests reserve too little.
     pub(super) fn backlog_capacity(&self, speculative: usize) -> usize {
         if self.prefetch == Prefetch::Fixed {
             return 0;
