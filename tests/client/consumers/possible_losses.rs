@@ -1,5 +1,5 @@
-//! The symptoms that "Possible losses" in `docs/reference/consumer.md` promises for expired messages, removed
-//! queues and skipped backlogs.
+//! The symptoms that "Possible losses" in `docs/reference/guarantees.md` promises for expired messages,
+//! removed queues and skipped backlogs.
 
 use std::time::{Duration, UNIX_EPOCH};
 
