@@ -20,8 +20,7 @@ async fn java_gets_the_messages_with_its_tag_after_a_visit_of_our_consumer() {
         cluster.create_topic("visited", 1).expect("a running broker");
         let java = java_member(cluster, "visited-group", &["visited", "paid"]);
         let ours = client(cluster);
-        let consumer =
-            ours.pull_consumer("visited-group", "visited").filter(MessageFilter::tags(["paid"]));
+        let consumer = ours.pull_consumer("visited-group", "visited").filter(MessageFilter::tags(["paid"]));
         let consumer = consumer.build().unwrap();
         consumer.start().await.expect("a running broker");
         timeout(Duration::from_secs(3), consumer.receive()).await.expect_err("the topic is empty");

@@ -11,9 +11,9 @@
 //! Limits that the application has not set grow in two cases:
 //!
 //! - An ordered consumer's batch comes from one queue, so each quota has to fit two batches
-//!   ([`Quotas::min_capacity`]).
+//!   ([`Quotas::min_capacity()`]).
 //! - Each queue with a backlog gets room for one response, so that the queues need not take turns
-//!   ([`Quotas::backlog_capacity`]).
+//!   ([`Quotas::backlog_capacity()`]).
 
 use crate::consumer::{
     flow::window::{Prefetch, Size},
