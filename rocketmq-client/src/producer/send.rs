@@ -7,11 +7,11 @@
 //! - `attempt` to submit a request, and `live` to track concurrent attempts while hedging;
 //! - `retries` to decide what follows a failure;
 //! - `wait_queues` to wait for a permit, and to give way under overload;
-//! - `broker_wait` to wait for a broker that is absent, or does not store messages durably;
+//! - `blocked` to wait for a broker that is absent, or does not store messages durably;
 //! - `history` to build the receipt or the error.
 
 mod attempt;
-mod broker_wait;
+mod blocked;
 mod exchange;
 pub(super) mod execute;
 mod feedback;

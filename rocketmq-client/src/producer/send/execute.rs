@@ -9,7 +9,7 @@ use rocketmq_transport::{Certainty, PendingResponse, Stage, StageClock};
 
 use super::{
     attempt::{OpenAttempt, Submitted, check_connection, is_connection_doubtful},
-    broker_wait::BrokerWait,
+    blocked::BlockedSend,
     exchange::{Exchange, StoredResponse},
     feedback::log_denials,
     half,
@@ -121,7 +121,7 @@ impl<'s> Execution<'s> {
             if !routing.is_held(&missing) {
                 boxed(routing.find_queue(missing, history)).await?;
             } else if !routing.use_unlisted(&missing, history.now()) {
-                boxed(BrokerWait { spec, permit, payload, routing, history }.until_listed()).await?;
+                boxed(BlockedSend { spec, permit, payload, routing, history }.until_listed()).await?;
             }
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
@@ -173,7 +173,7 @@ impl<'s> Execution<'s> {
                 boxed(check_connection(spec, &latency.broker.peer, history)).await;
             }
             if routing.leave_unlisted(history.now())? {
-                boxed(BrokerWait { spec, permit, payload, routing, history }.until_listed()).await?;
+                boxed(BlockedSend { spec, permit, payload, routing, history }.until_listed()).await?;
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
@@ -192,7 +192,7 @@ impl<'s> Execution<'s> {
                     // The attempts in flight need the permit, and are a better bet.
                     return Err(history.last_failure());
                 }
-                boxed(BrokerWait { spec, permit, payload, routing, history }.until_durable(retries.tried()))
+                boxed(BlockedSend { spec, permit, payload, routing, history }.until_durable(retries.tried()))
                     .await?;
                 continue;
             }

@@ -37,8 +37,8 @@ pub(super) struct GroupOffset {
     pub(super) existing: Option<i64>,
 }
 
-/// A group's progress in a topic of the source.
-struct Reading<'a> {
+/// A group that reads a topic of the source, and how far it has come.
+struct Reader<'a> {
     group: &'a str,
     committed: Committed,
     /// The messages that it has not consumed, and that the copy has passed.
@@ -54,7 +54,7 @@ pub(super) async fn move_all(
     log: StderrLog,
     done: &mut Vec<GroupOffset>,
 ) -> Result<(), CommandError> {
-    let mut readings = Vec::from_iter(topics.iter().map(|_| Vec::new()));
+    let mut readers = Vec::from_iter(topics.iter().map(|_| Vec::new()));
     for group in BTreeSet::from_iter(&args.groups) {
         let read = read_group(topics, group, args).await.map_err(|error| match error {
             CommandError::Failed(reason) => {
@@ -62,27 +62,26 @@ pub(super) async fn move_all(
             }
             error => error,
         })?;
-        readings.iter_mut().zip(read).for_each(|(of_topic, reading)| of_topic.extend(reading));
+        readers.iter_mut().zip(read).for_each(|(of_topic, reader)| of_topic.extend(reader));
     }
     stderr::print(
         "note: retries that are not due yet, and messages that POP still holds, cannot be seen. They stay at \
          the source",
     );
     let mut plans = Vec::new();
-    for ((topic, target), readings) in
-        topics.iter().zip(targets).zip(&readings).filter(|(_, it)| !it.is_empty())
+    for ((topic, target), readers) in
+        topics.iter().zip(targets).zip(&readers).filter(|(_, it)| !it.is_empty())
     {
-        plans.push((topic, ends(&topic.to, target).await?, readings));
+        plans.push((topic, ends(&topic.to, target).await?, readers));
     }
     let total = plans.iter().flat_map(|(_, ends, _)| ends).map(|(_, end)| end.unsigned_abs()).sum();
     let bar = progress::bar(Some(total), log);
     let translating = async {
         let mut translated = Vec::new();
-        for (topic, ends, readings) in &plans {
-            let offsets = translate_topic(topic, ends, readings, &bar).await?;
-            translated.extend(
-                readings.iter().zip(offsets).map(|(reading, offsets)| (topic, ends, reading, offsets)),
-            );
+        for (topic, ends, readers) in &plans {
+            let offsets = translate_topic(topic, ends, readers, &bar).await?;
+            translated
+                .extend(readers.iter().zip(offsets).map(|(reader, offsets)| (topic, ends, reader, offsets)));
         }
         Ok::<_, CommandError>(translated)
     };
@@ -90,12 +89,12 @@ pub(super) async fn move_all(
     bar.finish_and_clear();
     let translated = translated?;
     if !args.abandon_missing {
-        for (topic, ends, reading, offsets) in &translated {
-            has_backlog(topic.from.name, reading, ends, offsets)?;
+        for (topic, ends, reader, offsets) in &translated {
+            has_backlog(topic.from.name, reader, ends, offsets)?;
         }
     }
-    for (topic, ends, reading, offsets) in &translated {
-        commit(&topic.to, reading.group, ends, offsets, done).await?;
+    for (topic, ends, reader, offsets) in &translated {
+        commit(&topic.to, reader.group, ends, offsets, done).await?;
     }
     none_differs(done)
 }
@@ -106,19 +105,19 @@ async fn read_group<'a>(
     topics: &[TopicPair<'_>],
     group: &'a str,
     args: &CopyArgs,
-) -> Result<Vec<Option<Reading<'a>>>, CommandError> {
+) -> Result<Vec<Option<Reader<'a>>>, CommandError> {
     let (source, target) = (topics[0].from.cluster, topics[0].to.cluster);
     for cluster in [source, target] {
         if let Some(member) = members::list(cluster, group).await.first() {
             return Err(cluster.failed(format_args!("it has a running member, {}", Excerpt::name(member))));
         }
     }
-    let mut readings = Vec::new();
+    let mut readers = Vec::new();
     let mut names = Vec::new();
     for TopicPair { from, .. } in topics {
-        let reading = read_topic(from, group, &args.group).await?;
-        names.extend(reading.is_some().then(|| from.name.to_owned()));
-        readings.push(reading);
+        let reader = read_topic(from, group, &args.group).await?;
+        names.extend(reader.is_some().then(|| from.name.to_owned()));
+        readers.push(reader);
     }
     if names.is_empty() {
         return Err(source.failed("it has offsets in none of the topics"));
@@ -131,14 +130,14 @@ async fn read_group<'a>(
             error => error,
         })?;
     }
-    Ok(readings)
+    Ok(readers)
 }
 
 async fn read_topic<'a>(
     topic: &Topic<'_>,
     group: &'a str,
     copy_group: &str,
-) -> Result<Option<Reading<'a>>, CommandError> {
+) -> Result<Option<Reader<'a>>, CommandError> {
     let offsets = &topic.cluster.offsets;
     let committed = offsets.committed(group, topic.queues.clone()).await.into_complete();
     let committed = committed.map_err(|error| Side::Source.failed(error))?.into_iter();
@@ -153,7 +152,7 @@ async fn read_topic<'a>(
         async |group: &str| unread(offsets, group, &ends).await.map_err(|error| Side::Source.failed(error));
     // What has arrived since the copy began is left for a later run.
     let waiting = unread(group).await? - unread(copy_group).await?;
-    Ok(Some(Reading { group, committed, waiting }))
+    Ok(Some(Reader { group, committed, waiting }))
 }
 
 /// The ends of the target's queues, once they include this run's copies. A broker adds a message to its queue
@@ -179,14 +178,14 @@ async fn ends(topic: &Topic<'_>, target: &Target<'_>) -> Result<Vec<(MessageQueu
     }
 }
 
-/// For each of `readings`, its offsets in the queues of `ends`.
+/// For each of `readers`, its offsets in the queues of `ends`.
 async fn translate_topic(
     TopicPair { from, to }: &TopicPair<'_>,
     ends: &[(MessageQueue, i64)],
-    readings: &[Reading<'_>],
+    readers: &[Reader<'_>],
     bar: &ProgressBar,
 ) -> Result<Vec<Vec<i64>>, CommandError> {
-    let groups = Vec::from_iter(readings.iter().map(|reading| &reading.committed));
+    let groups = Vec::from_iter(readers.iter().map(|reader| &reader.committed));
     let mut originals = readers::originals(from);
     let mut translated = vec![Vec::new(); groups.len()];
     for (queue, end) in ends {
@@ -208,11 +207,11 @@ async fn translate_topic(
 /// Fails if fewer messages follow the group's `offsets` at the target than it has not consumed at the source.
 fn has_backlog(
     topic: &str,
-    reading: &Reading<'_>,
+    reader: &Reader<'_>,
     ends: &[(MessageQueue, i64)],
     offsets: &[i64],
 ) -> Result<(), CommandError> {
-    let Reading { group, waiting, .. } = reading;
+    let Reader { group, waiting, .. } = reader;
     let copies: i64 = ends.iter().zip(offsets).map(|((_, end), offset)| end - offset).sum();
     if copies >= *waiting {
         return Ok(());

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The parts of a send that it needs while it waits for a broker.
-pub(super) struct BrokerWait<'a, 's> {
+pub(super) struct BlockedSend<'a, 's> {
     pub(super) spec: &'s SendSpec<'s>,
     pub(super) permit: &'a mut Option<SendPermit<'s>>,
     pub(super) payload: &'a mut Payload,
@@ -34,7 +34,7 @@ pub(super) struct BrokerWait<'a, 's> {
     pub(super) history: &'a mut History,
 }
 
-impl<'s> BrokerWait<'_, 's> {
+impl<'s> BlockedSend<'_, 's> {
     /// Waits until the route has the queue of the send's key, or the key has moved.
     pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
         let Some(missing) = self.routing.missing_queue() else { return Ok(()) };
