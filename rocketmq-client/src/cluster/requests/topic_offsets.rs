@@ -1,14 +1,19 @@
-//! Reading the offsets of all of a topic's queues at a broker with a few requests.
+//! Reads the offsets of all of a topic's queues at a broker with a few requests, instead of one per queue.
 //!
-//! These requests are a shortcut. A server may refuse them, and their responses may leave queues out, so
-//! callers read the remaining queues one by one. They must not be used for a static topic, because they
-//! describe the broker's own queues, whose ids and offsets differ from that topic's. Consumers do not use
-//! them: they need a further permission, and take one of the broker's admin threads.
+//! Three requests each return a list with an entry for every queue of a topic:
 //!
-//! The list of a group's offsets has a 0 both for a commit of 0 and for a queue without a commit. A second
-//! list (`GetTimeSpans`) tells most of them apart. It has the store time of the group's *next message* in
-//! each queue, which the broker looks up at the committed offset, or at -1 if there is no commit. So whether
-//! the broker finds that message shows what the 0 means:
+//! - [`GetTopicStats`]: the range of offsets that the queue stores;
+//! - [`GetConsumeStats`]: the offset that a group has committed;
+//! - [`GetTimeSpans`]: when the queue's first message and the group's next message were stored.
+//!
+//! A server may refuse them or leave queues out, so callers read the remaining queues one by one. They must
+//! not be used for a static topic, because they describe the broker's own queues, whose ids and offsets
+//! differ from that topic's. Consumers do not use them: they need a further permission, and take one of the
+//! broker's admin threads.
+//!
+//! The second list has a 0 both for a commit of 0 and for a queue without a commit. The third tells most of
+//! them apart, because the broker looks up the group's next message at the committed offset, or at -1 if
+//! there is no commit:
 //!
 //! | the queue | the next message | the 0 stands for |
 //! |---|---|---|
