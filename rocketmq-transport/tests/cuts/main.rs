@@ -5,7 +5,7 @@
 //! does the same with TCP. Its long run writes its counts to `target/tmp/cuts.md`:
 //!
 //! ```text
-//! CUTS=100000 cargo test -p rocketmq-transport --features test-support,tls --test cuts sockets
+//! CUTS=100000 cargo test -p rocketmq-transport --features test-support,tls --test cuts sockets -- --include-ignored
 //! ```
 
 mod encrypted;

@@ -4,7 +4,7 @@
 //! Each schedule comes from a seed, which a failure prints. A long run:
 //!
 //! ```text
-//! SCHEDULES=200000 SCHEDULE_SEED=7 cargo test --release -p rocketmq-transport --features test-support --test schedules
+//! SCHEDULES=200000 SCHEDULE_SEED=7 cargo test --release -p rocketmq-transport --features test-support --test schedules -- --include-ignored
 //! ```
 
 mod detection;

@@ -1,5 +1,5 @@
 //! Our requests have the fields and values that Apache's client sends in the same situation, or
-//! `docs/maintainers/protocol.md` says why not.
+//! `rocketmq-client/src/protocol/java.md` says why not.
 
 mod fields;
 mod recorder;
@@ -43,7 +43,8 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
         cluster.create_topic(name, 1).and_then(|()| cluster.create_group(name)).expect("a running broker");
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let document = fs::read_to_string(folder.join("../docs/maintainers/protocol.md")).expect("the document");
+    let document =
+        fs::read_to_string(folder.join("../rocketmq-client/src/protocol/java.md")).expect("the document");
     let mut faults = Vec::new();
     for &(program, situations) in programs {
         let of_java =
@@ -65,7 +66,11 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
             faults.extend(unexplained(&document, situation, &ours, &java));
         }
     }
-    assert!(faults.is_empty(), "docs/maintainers/protocol.md does not explain:\n{}", faults.join("\n"));
+    assert!(
+        faults.is_empty(),
+        "rocketmq-client/src/protocol/java.md does not explain:\n{}",
+        faults.join("\n")
+    );
 }
 
 /// The fields that only one client sends, or for which this client sends a value that Java's never does,

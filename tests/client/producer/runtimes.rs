@@ -33,7 +33,6 @@ async fn fail(producer: &Producer) {
     }
 }
 
-/// Covers every row of the table of tasks in docs/maintainers/architecture.md.
 #[test]
 fn the_next_use_restarts_every_background_task_after_the_end_of_its_runtime() {
     let network = Network::default();
