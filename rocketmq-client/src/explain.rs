@@ -15,7 +15,7 @@
 //! | `diagnosis` | finds the cause of a failure |
 //! | `request_line`, `error_text` | parse a failure from log fields, or from an error message |
 //! | `failure`, `level`, `fields`, `time` | the parsed parts of a line |
-//! | `causes`, `codes`, `events`, `party` | the tables behind the error and event references |
+//! | `causes`, `codes`, `events`, `party` | the tables of what can go wrong, and what to do about it |
 //! | `doctor_findings` | describes the findings of `rmq doctor` |
 
 mod analysis;

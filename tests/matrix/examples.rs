@@ -48,7 +48,7 @@ pub(crate) const EXAMPLES: [Example; 10] = [
     Example {
         stage: Stage::BeforeWrite,
         fault: Fault::Silent,
-        explanation: "The request had an `opaque` and waited in the queue for 10 s (`before_write_ms`), because the \
+        explanation: "The request had an `opaque` and waited in the queue for 2 s (`before_write_ms`), because the \
                       broker did not read from its socket. Then the connection was closed. No byte of the request \
                       was sent: the message is **not stored**.",
     },

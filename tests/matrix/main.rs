@@ -7,6 +7,7 @@ mod check;
 mod examples;
 #[cfg(test)]
 mod explain;
+mod generated;
 mod page;
 mod responses;
 #[cfg(test)]

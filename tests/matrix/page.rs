@@ -1,20 +1,20 @@
-//! Generates `docs/errors.md`, `docs/reference/events.md` and `docs/maintainers/matrix.md` from the tables,
-//! and checks that they are complete.
+//! Generates `docs/errors.md` and `tests/matrix/README.md` from the tables, and checks that they are
+//! complete.
 
 use std::{
     collections::{BTreeSet, HashSet},
     fmt::{Result, Write},
-    path::Path,
 };
 
 use rocketmq_client::{
     RequestError, ResolveErrorKind, RouteErrorKind, SendErrorKind,
-    explain::{CAUSES, CODES, Cause, CodeText, EVENTS, Event, Sign},
+    explain::{CAUSES, CODES, Cause, CodeText},
 };
 use rocketmq_transport::{Stage, TransportErrorKind};
 
 use crate::{
     examples::{self, EXAMPLES, Example},
+    generated::assert_page,
     responses::{RESPONSES, ResponseRow},
     row::{Expect, Fault, Row},
     sources,
@@ -30,34 +30,7 @@ async fn the_page_of_errors_is_up_to_date() {
 fn the_page_of_the_matrix_is_up_to_date() {
     let mut page = String::from(MATRIX_HEAD);
     rows().iter().try_for_each(|row| write_row(&mut page, row)).unwrap();
-    assert_page("docs/maintainers/matrix.md", &page);
-}
-
-#[test]
-fn the_page_of_events_is_up_to_date() {
-    let mut events = Vec::from_iter(EVENTS);
-    events.sort_by_key(|event| event.name);
-    let mut page = String::from(EVENTS_HEAD);
-    for event @ Event { name, title, party, next } in events {
-        let steps = event.steps_by_cause().iter().map(|(cause, step)| format!("<br>`{cause}`: {step}"));
-        let next = (*next).to_owned() + &String::from_iter(steps);
-        writeln!(page, "| `{name}` | {title} | {} | {next} |", party.in_words()).unwrap();
-    }
-    assert_page("docs/reference/events.md", &page);
-}
-
-fn assert_page(name: &str, page: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, page).expect("a writable page");
-    }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
-    let first = page.lines().zip(found.lines()).find(|(made, found)| made != found);
-    assert!(
-        page == found,
-        "{name} differs from the table, first in {first:?}; check the difference, then update it with \
-         `UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix page`"
-    );
+    assert_page("tests/matrix/README.md", &page);
 }
 
 #[test]
@@ -115,12 +88,11 @@ fn write(page: &mut String, rows: &[Row], lines: &[String]) -> Result {
         }
         write!(page, "\n```text\n{line}\n```\n\n{}\n", example.explanation)?;
     }
-    page.push_str("\n## Codes\n");
+    page.push_str(CODES_HEAD);
     for text in &CODES {
         write_code(page, text, rows)?;
     }
-    page.push_str(CAUSES_HEAD);
-    CAUSES.iter().try_for_each(|cause| write_cause(page, cause))?;
+    write_causes(page)?;
     page.push_str(RESPONSES_HEAD);
     for ResponseRow { codes, meaning, certainty, next, .. } in &RESPONSES {
         writeln!(page, "| {codes} | {meaning} | `{certainty}` | {} |", next.text())?;
@@ -129,7 +101,7 @@ fn write(page: &mut String, rows: &[Row], lines: &[String]) -> Result {
 }
 
 fn write_code(page: &mut String, text: &CodeText, rows: &[Row]) -> Result {
-    let CodeText { code, meaning, developer, operator } = text;
+    let CodeText { code, meaning, developer, .. } = text;
     let mut ends: Vec<String> = Vec::new();
     for (row, failure) in rows.iter().filter_map(|row| Some((row, row.failure()?))) {
         let end = format!("{} (`{}`)", row.stage, failure.certainty);
@@ -145,31 +117,18 @@ fn write_code(page: &mut String, text: &CodeText, rows: &[Row]) -> Result {
     if !ends.is_empty() {
         writeln!(page, "- **Stages:** {}.", ends.join(", "))?;
     }
-    writeln!(page, "- **In the program:** {developer}")?;
-    writeln!(page, "- **On call:** {operator}")
+    writeln!(page, "- **In the program:** {developer}")
 }
 
-fn write_cause(page: &mut String, cause: &Cause) -> Result {
-    fn any(items: &[impl ToString], or: &str) -> String {
-        items.iter().map(ToString::to_string).collect::<Vec<_>>().join(or)
+fn write_causes(page: &mut String) -> Result {
+    for Cause { id, codes, .. } in CAUSES {
+        assert!(codes.iter().all(|code| CODES.iter().any(|text| text.code == *code)), "{id}");
     }
-    let Cause { id, party, codes, signs, text, candidates, remedy, command } = cause;
-    assert!(codes.iter().all(|code| CODES.iter().any(|text| text.code == *code)), "{id}");
-    let signs = signs.iter().map(|sign| match sign {
-        Sign::Text(texts) => format!("; `{}`", any(texts, "` or `")),
-        Sign::Status(codes) => format!("; response {}", any(codes, " or ")),
-        Sign::WaitedIn(stages) => format!("; time in {}", any(stages, " or ")),
-        Sign::Received(value) => format!("; `received_since_written={value}`"),
-        Sign::PeerLate => "; `peer_late_ms`".to_owned(),
-        Sign::Stalled => "; `client_stalled_ms` is a quarter of `elapsed_ms` or more".to_owned(),
-    });
-    let signs = codes.join(", ").replace("RMQ-", "") + &signs.collect::<String>();
-    let party = party.in_words();
-    writeln!(
-        page,
-        "| `{id}` | {party} | {signs} | {text} | {} | {remedy} `{command}` |",
-        candidates.join("; ")
-    )
+    // A cause that is named after its code is listed among the codes.
+    let names = CAUSES.iter().filter(|cause| !cause.codes.contains(&cause.id));
+    let mut names = Vec::from_iter(names.map(|cause| format!("`{}`", cause.id)));
+    names.sort_unstable();
+    writeln!(page, "{CAUSES_HEAD}{}.", names.join(", "))
 }
 
 fn write_row(page: &mut String, row: &Row) -> Result {
@@ -216,26 +175,22 @@ const BEYOND_THE_MATRIX: [(&str, &str); 2] = [
 ];
 const HEAD: &str = include_str!("head.md");
 const TOMBSTONE: &str = "one tombstone, until the late response or the end of `late_window`; then zero";
+const CODES_HEAD: &str = "\n## Codes\n
+Each entry says what the program should do. **For what an operator should check, run `rmq explain CODE`**, for example
+`rmq explain RMQ-T01`.\n";
 const CAUSES_HEAD: &str = "\n## Causes\n
-`rmq explain` reports the first cause whose code and signs match a log line, or just the code if none matches. Text is matched
-case-insensitively. The time is attributed to the last stage, unless another stage took more than twice as long.\n
-| cause | party | codes and signs | meaning | the log cannot tell apart | remedy and next command |\n|---|---|---|---|---|---|\n";
+A code can have several causes, which `rmq explain CODE` lists. Given a log, `rmq explain` chooses the first that fits a line's error
+text and fields, or reports just the code. It attributes the time to the last stage, unless another took more than twice as long.\n
+**`rmq explain NAME` prints a cause's meaning, the party at fault, the remedy, and what the log cannot tell apart.** The names are:\n\n";
 const RESPONSES_HEAD: &str = "\n## Broker responses to a send\n
 Response code 0 means that the message is stored. With 10, 11 and 12, the master has it, but has not flushed or replicated it. That
 attempt fails as `Unknown` with [RMQ-C28](#rmq-c28), and the producer tries another broker unless duplicates are forbidden.
 For other codes, the first matching row applies.\n
 | code | meaning | certainty | the producer's next step |\n|---|---|---|---|\n";
-const EVENTS_HEAD: &str = "# Log events\n
-<!-- Generated by tests/matrix from rocketmq-client/src/explain/events.rs: UPDATE_DOCS=1 cargo test --test matrix page -->\n
-Every warning and error that the crates log has an `event` field with one of the names below. The names are stable across releases,
-so match on them in alerts and log queries. [Observability](../observability.md#log-lines) lists other fields, and how often lines repeat.\n
-`rmq explain NAME` prints one entry. Given a log, [`rmq explain`](rmq.md#explaining-a-log) also fills in the commands' placeholders,
-and names another party if a line's error or `cause` field points to one.\n
-| event | what happened | party | next step |\n|---|---|---|---|\n";
 const MATRIX_HEAD: &str = "# The fault matrix\n
-<!-- Generated by tests/matrix: UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix page -->\n
-This table shows what happens when each kind of fault hits a request in each stage. `tests/matrix` runs every row against a
-scripted peer with tokio's clock paused, and checks every column.\n
+<!-- Generated by tests/matrix: UPDATE_DOCS=1 cargo test --test matrix page -->\n
+This table shows what happens when each kind of fault hits a request in each stage. This suite runs every row against a
+scripted peer with tokio's clock paused, and checks every column. [Errors](../../docs/errors.md) explains the codes and the log fields.\n
 \"At the end\" gives the `usage()` gauges afterwards: requests, bytes, queued and pending requests, and tombstones. A tombstone is
 the entry that the transport keeps for an abandoned request, so that it can recognise a late response.\n
 | stage | fault | details | code | certainty | log fields | the producer's next step | at the end |\n\

@@ -22,6 +22,8 @@ pub(crate) struct Sources {
 #[derive(Debug)]
 pub(crate) struct LogCall {
     pub(crate) level: String,
+    /// The value of the `event` field.
+    pub(crate) event: Option<String>,
     /// The format string. `None` for the log line of a failed request, which has no fixed message.
     pub(crate) message: Option<String>,
     pub(crate) fields: Vec<String>,
@@ -40,14 +42,17 @@ pub(crate) fn scan_folders(root: &Path, folders: &[&str]) -> Result<Sources> {
     }
     let Scanner { mut calls, events, message_log_calls, message_log_texts } = scanner;
     for LogCall { level, fields, .. } in message_log_calls {
-        calls.extend(message_log_texts.iter().map(|text| LogCall {
-            level: level.clone(),
-            message: Some(text.clone()),
-            fields: fields.clone(),
+        calls.extend(message_log_texts.iter().map(|(event, text)| {
+            let mut fields = fields.clone();
+            fields.retain(|field| field != "cause" || event.as_deref() == Some(UNREADABLE));
+            LogCall { level: level.clone(), event: event.clone(), message: Some(text.clone()), fields }
         }));
     }
     Ok(Sources { calls, events })
 }
+
+/// The event of `MessageLog::warn_unreadable`, which alone fills that log's `cause` field.
+const UNREADABLE: &str = "message_unreadable";
 
 #[derive(Default)]
 struct Scanner {
@@ -55,7 +60,8 @@ struct Scanner {
     events: BTreeSet<String>,
     /// The calls inside the consumers' `MessageLog`, which logs the texts that its callers pass.
     message_log_calls: Vec<LogCall>,
-    message_log_texts: Vec<String>,
+    /// Those texts, each with its event.
+    message_log_texts: Vec<(Option<String>, String)>,
 }
 
 impl Scanner {
@@ -89,7 +95,7 @@ impl Scanner {
                     if (owner == "log" && function == "warn")
                         || (owner == "unreadable" && function == "report") =>
                 {
-                    self.add_message_log_arguments(arguments.stream());
+                    self.add_message_log_arguments(arguments.stream(), None);
                 }
                 [Ident(name), equals, value, ..] if name == "event" && is_punct(equals, '=') => {
                     self.events.extend(string_value(value));
@@ -100,22 +106,30 @@ impl Scanner {
                         && ["text", "(event,text)"].contains(&&*pattern.to_string().replace(' ', ""))
                         && file.iter().any(|part| part == "consumer") =>
                 {
-                    self.add_message_log_arguments(
-                        rest.iter().take_while(|token| !is_punct(token, ';')).cloned().collect(),
+                    let mut statements = rest.split(|token| is_punct(token, ';'));
+                    let value = statements.next().unwrap_or_default().iter().cloned().collect();
+                    let is_unreadable = matches!(
+                        statements.next(),
+                        Some([_, _, Ident(function), _]) if function == "warn_unreadable"
                     );
+                    self.add_message_log_arguments(value, is_unreadable.then(|| UNREADABLE.to_owned()));
                 }
                 _ => {}
             }
         }
     }
 
-    fn add_message_log_arguments(&mut self, tokens: TokenStream) {
+    fn add_message_log_arguments(&mut self, tokens: TokenStream, mut event: Option<String>) {
         for token in tokens {
             match token {
-                Group(group) => self.add_message_log_arguments(group.stream()),
+                Group(group) => self.add_message_log_arguments(group.stream(), None),
                 token => match string_value(&token) {
-                    Some(text) if text.contains(' ') => self.message_log_texts.push(text),
-                    event => self.events.extend(event),
+                    Some(text) if text.contains(' ') => self.message_log_texts.push((event.take(), text)),
+                    Some(name) => {
+                        self.events.insert(name.clone());
+                        event = Some(name);
+                    }
+                    None => {}
                 },
             }
         }
@@ -128,7 +142,7 @@ fn parse_macro(name: &str, arguments: TokenStream) -> Option<LogCall> {
     let arguments = tokens.split(|token| is_punct(token, ','));
     if name == "log_failure" {
         let fields = arguments.skip(2).filter_map(field_name).collect();
-        return Some(LogCall { level: "warn".to_owned(), message: None, fields });
+        return Some(LogCall { level: "warn".to_owned(), event: None, message: None, fields });
     }
     if !["error", "warn", "info", "debug"].contains(&name) {
         return None;
@@ -144,7 +158,11 @@ fn parse_macro(name: &str, arguments: TokenStream) -> Option<LogCall> {
         fields.extend(field_name(argument));
     }
     let is_failed_request = tokens.iter().filter_map(string_value).any(|text| text == "rocketmq::request");
-    Some(LogCall { level: name.to_owned(), message: (!is_failed_request).then_some(message), fields })
+    let event = tokens.windows(3).find_map(|tokens| match tokens {
+        [Ident(name), equals, value] if name == "event" && is_punct(equals, '=') => string_value(value),
+        _ => None,
+    });
+    Some(LogCall { level: name.to_owned(), event, message: (!is_failed_request).then_some(message), fields })
 }
 
 /// Returns the name in an argument such as `name = value`, `%name` or `dotted.name`.

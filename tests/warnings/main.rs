@@ -1,6 +1,9 @@
 //! The log calls of both crates agree with the events that `rmq explain` knows, and with the manual.
 
+#[path = "../matrix/generated.rs"]
+mod generated;
 mod log_calls;
+mod page;
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -30,6 +33,7 @@ fn each_line_about_a_consumer_names_its_group() {
     assert!(calls.is_empty(), "{calls:?}");
 }
 
+/// Covers the lines below the level of a warning. The others are generated from the log calls.
 #[test]
 fn each_documented_log_line_is_written() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

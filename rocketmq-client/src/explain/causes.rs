@@ -1,5 +1,4 @@
-//! The causes of failures, and their signs in a log. `tests/matrix` generates `docs/errors.md` from this
-//! module.
+//! The causes of failures, and their signs in a log. `docs/errors.md` lists only their names.
 
 use rocketmq_transport::Stage;
 

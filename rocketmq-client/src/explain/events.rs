@@ -1,8 +1,8 @@
-//! Every warning and error that the two crates log, and what to do about it. `tests/matrix` generates
-//! `docs/reference/events.md` from this module.
+//! Every warning and error that the two crates log, and what to do about it.
 //!
 //! To add a warning, log it with `event = "its_name"` as its first field, and add an entry to [`EVENTS`].
-//! `tests/warnings` checks that the log calls and the entries match.
+//! `tests/warnings` checks that the log calls and the entries match, and generates
+//! `docs/reference/events.md` from both.
 
 use super::party::Party::{self, AnyOf, Application, Broker, Client, NameServer, Network, Unknown};
 
@@ -43,7 +43,7 @@ impl Event {
     }
 
     /// The values of the line's `cause` field that have their own next step, each with that step.
-    pub fn steps_by_cause(&self) -> &'static [(&'static str, &'static str)] {
+    pub(super) fn steps_by_cause(&self) -> &'static [(&'static str, &'static str)] {
         if self.name == POSITION_CHANGED { POSITION_STEPS } else { &[] }
     }
 }

@@ -1,4 +1,4 @@
-//! Whose fault a finding is. `tests/matrix` generates `docs/errors.md` from this module.
+//! Whose fault a finding is.
 
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
@@ -23,7 +23,7 @@ pub enum Party {
 
 impl Party {
     /// Such as "this client, a broker or the network".
-    pub fn in_words(self) -> String {
+    pub(super) fn in_words(self) -> String {
         let words = Vec::from_iter(self.labels().into_iter().map(|(_, words)| words));
         match words.split_last() {
             Some((last, others @ [_, ..])) => format!("{} or {last}", others.join(", ")),
