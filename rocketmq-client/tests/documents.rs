@@ -50,7 +50,7 @@ fn every_rmq_command_in_the_documents_is_valid() {
 fn each_documented_finding_of_the_doctor_is_described_by_its_name() {
     let page = include_str!("../../docs/reference/rmq.md");
     let (_, rest) = page.split_once("| about | findings |").unwrap();
-    let (table, _) = rest.split_once("\n\n").unwrap();
+    let table = rest.split("\n\n").next().unwrap();
     assert!(table.contains("`stuck-offsets`"), "{table}");
     for name in table.split('`').skip(1).step_by(2) {
         let output = Command::new(env!("CARGO_BIN_EXE_rmq")).args(["explain", name]).output().unwrap();

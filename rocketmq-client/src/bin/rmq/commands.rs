@@ -134,10 +134,21 @@ pub(crate) enum Subcommand {
     /// failure, Ctrl-C or a kill, run the same command again: it may repeat messages, but skips none. With
     /// the group of a stopped service, it copies what that service has not consumed, and commits for it.
     ///
-    /// Messages with the same sharding key keep their order, and so do a queue's messages without a key. A
-    /// copy has a new id, and the original's in the property ORIGINAL_MSG_ID.
+    /// Messages with the same sharding key keep their order, and so do a queue's messages without a key.
+    /// Those go to the queue at the same position if both topics have as many write queues, or else to the
+    /// one with the same broker name and id, if there is one. A run keeps the target's queues that it found
+    /// at its start. A copy has a new id, and the original's in the property ORIGINAL_MSG_ID.
     ///
     /// Pass --brokers and --to-brokers, since a name server does not list a stopped broker.
+    ///
+    /// A permanent refusal or an unreadable message ends the copy, and the group stays before that message.
+    /// To leave it out, move the group past it with `rmq group reset`. Messages that expire before they are
+    /// copied also give exit code 1.
+    ///
+    /// Queues are copied side by side, with up to 1,000 messages or 1 MiB per request. A message with a
+    /// priority or a lite topic needs its own request, and so does each sharding key for a FIFO topic behind
+    /// a proxy. By default, the source returns 32 messages per pull, or 8 from disk
+    /// (maxTransferCountOnMessageInDisk).
     ///
     /// Exit code: 0 all copied, or --follow ended by Ctrl-C; 1 not all copied, the group has retries that
     /// still wait, or not all --groups were moved; 2 invalid arguments.
@@ -148,38 +159,54 @@ pub(crate) enum Subcommand {
     /// Checks each step of a request, and prints timings, problems and remedies
     ///
     /// Run it where the application runs, with the same connection options. It changes nothing and joins no
-    /// group. A check is listed as skipped if the server does not provide the information.
+    /// group. A check is listed as skipped if the server does not provide the information. Behind a proxy,
+    /// that applies to all group checks.
     ///
     /// Checking the send permission requires RocketMQ 5.3.2. For the read check, brokers since 5.3 accept GET
-    /// in place of SUB. --group requires the same permissions as `rmq group describe`. On RocketMQ 5,
-    /// --producer-group requires GET on the cluster, which reveals the passwords of all users, so only
-    /// administrators should have it. Add your credential and TLS options to the suggested commands.
+    /// in place of SUB. --group requires the same permissions as `rmq group describe`. The checks of a
+    /// broker's settings and disk, and on RocketMQ 5 --producer-group, require GET on the cluster, which
+    /// reveals the passwords of all users, so only administrators should have it. Add your credential and TLS
+    /// options to the suggested commands.
     ///
-    /// In JSON output, `step` is a name such as discovery, resolve, dial, tls, brokers, route, agreement,
-    /// masters, permissions, settings, credentials, access, version, disk, pop, replicas, features,
-    /// producers, group, members, member, owners, offsets, retries or dlq.
+    /// The step `delayed` counts the delayed messages that each master has yet to deliver, which no lag
+    /// includes. Those with a time are an estimate, for --topic if given, which each repeated recall lowers.
+    /// Those with a delay level cover all topics and the retries of group consumers. POP's retries and
+    /// undecided transactions are not counted. The step is omitted behind a proxy.
+    ///
+    /// JSON output has the counts `findings` and `skipped`, and `steps`, each with `subject`, `step`,
+    /// `status` (ok, note, finding or skipped), `elapsed_us`, `detail`, `finding` and `remedy`. `step` is a
+    /// name such as discovery, resolve, dial, tls, brokers, route, agreement, masters, permissions, settings,
+    /// credentials, access, version, disk, pop, replicas, features, producers, group, members, member,
+    /// owners, offsets, retries or dlq.
     ///
     /// Exit code: 0 no findings; 1 at least one finding; 2 invalid arguments.
     Doctor(DoctorArgs),
     /// Explains the failures in a log, or describes an error code, a cause or an event
     ///
     /// Failures are grouped by cause, broker and stage. For each group, the report shows the time per stage,
-    /// whether the messages may be stored, and what to run next. Add your name servers and credentials to the
-    /// suggested commands. Ctrl-C stops reading and prints the report. The command makes no network requests.
+    /// whether the messages may be stored, and what to run next. `Also` lists other occurrences of a cause,
+    /// and `Effect` the resulting warnings, with the end of a consumer's run first. Cancelled sends and
+    /// successful retries do not count, and each message of a failed batch counts once. Add your name servers
+    /// and credentials to the suggested commands.
     ///
-    /// It reads the client's log lines and error messages as text, logfmt, CSV or JSON (compact or indented).
-    /// Colours, prefixes from kubectl, journald or Docker, and unrelated lines are tolerated. Timestamps may
-    /// be in ISO 8601 or syslog format, count as local time unless they include a zone, and are printed in
-    /// UTC.
+    /// From standard input, new causes are printed as they appear. Ctrl-C stops reading and prints the
+    /// report. The command makes no network requests.
     ///
-    /// Lines over 128 KiB count as unreadable. Some error messages without a code, such as those about
-    /// invalid settings, count as unrelated. If a log names very many brokers, topics or causes, they are
-    /// merged to keep memory use under 64 MiB.
+    /// It reads the client's log lines and error messages as text, logfmt, CSV or JSON (compact or indented),
+    /// as `tracing`, `bunyan`, `env_logger` and `log4rs` write them. Only the first line of an error is read,
+    /// so print its causes on one line, as anyhow's `{:#}` does. Colours, prefixes from kubectl, journald or
+    /// Docker, and unrelated lines are tolerated. Timestamps may be in ISO 8601 or syslog format, count as
+    /// local time unless they include a zone, and are printed in UTC.
     ///
-    /// The JSON summary contains `warnings` and the ranked `findings`, one per cause. A finding names its
-    /// largest group, and lists other occurrences and consequences under `related`. `party` says who is at
-    /// fault: application, client, network, broker, name-server, certificate or unknown. It is the first
-    /// entry of `parties`, which lists several if the log cannot distinguish them.
+    /// Lines over 128 KiB count as unreadable, and one over 64 MiB ends an input that is not a regular file.
+    /// Some error messages without a code, such as those about invalid settings, count as unrelated. If a log
+    /// names very many brokers, topics or causes, they are merged to keep memory use under 64 MiB.
+    ///
+    /// The JSON summary contains `warnings` and the ranked `findings`, one per cause. A finding has the name
+    /// of its cause or event in `finding`. It describes its largest group, and lists other occurrences and
+    /// consequences under `related`. `party` says who is at fault: application, client, network, broker,
+    /// name-server, certificate or unknown. It is the first entry of `parties`, which lists several if the
+    /// log cannot distinguish them.
     ///
     /// Exit code: 0 report produced, even if the log contains failures; 1 a file was not read completely, or
     /// the page could not be written; 2 invalid arguments.
@@ -203,14 +230,19 @@ pub(crate) enum Subcommand {
     ///
     /// Messages have an order with --sharding-key or --queue, and so do lines of JSON that name a sharding
     /// key or a source queue. The first such message that fails stops the run, and the summary says at which
-    /// line to continue. Up to 256 of them are sent as one batch and share its outcome, except with a delay,
-    /// --rate or --transaction, or if they are compressed.
+    /// line to continue (`continue_at_line` in JSON). Later lines that other queues have already stored are
+    /// then repeated. --oneway, or a --concurrency above 1, gives up the order. Up to 256 ordered messages
+    /// are sent as one batch and share its outcome, except with a delay, --rate or --transaction, or if they
+    /// are compressed.
+    ///
+    /// After other failures the run continues, unless no name server responds and no send has succeeded yet.
+    /// With a --timeout below one second, a lookup that times out does not stop it.
     ///
     /// With --transaction commit, the JSON summary lists any `unconfirmed_commits`.
     ///
     /// Ctrl-C stops new sends, waits for those in flight to complete or time out, and prints the summary. The
-    /// lines that a pipe already holds are still sent, for up to 5 seconds. A second Ctrl-C exits
-    /// immediately with code 130. SIGUSR1 lists the requests in flight on standard error.
+    /// lines that a pipe already holds are still sent, for up to 5 seconds. A second Ctrl-C exits immediately
+    /// with code 130. SIGUSR1 lists the requests in flight on standard error.
     ///
     /// Exit code: 0 all stored; 1 some not stored or not sent; 2 invalid arguments.
     Produce(Box<ProduceArgs>),

@@ -42,7 +42,8 @@ pub(crate) struct DoctorArgs {
     pub(crate) pop: bool,
 
     /// Checks each broker's settings even with credentials and without TLS. The broker then sends its root
-    /// password unencrypted
+    /// password unencrypted. Without the settings, no-replica is found only if the route lists replicas of
+    /// other brokers
     #[arg(long)]
     pub(crate) broker_settings: bool,
 

@@ -37,6 +37,9 @@ pub(crate) struct ExplainArgs {
 
     /// Also writes the report to FILE as a self-contained web page. If FILE does not end in .html, it is read
     /// as the log instead, and the page goes to standard output
+    ///
+    /// The chart spreads the failures of an aggregated line over the time since the previous such line, at
+    /// most 32 seconds. Mixed logs of several processes can therefore give uneven bars, but correct totals.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
 

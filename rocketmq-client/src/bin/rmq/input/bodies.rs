@@ -39,8 +39,9 @@ pub(crate) struct ContentArgs {
     /// Line endings (LF or CRLF), empty lines and a byte order mark are stripped, and UTF-16 with a byte
     /// order mark is converted to UTF-8; --raw turns this off. Other input need not be valid UTF-8.
     ///
-    /// A body longer than 4 MiB counts as a failed message, and so does a line of JSON longer than 25 MiB. A
-    /// line longer than 64 MiB stops the run.
+    /// A line of JSON longer than 25 MiB counts as a failed message, and so does a body longer than 4 MiB
+    /// that is not from a backup. A line longer than 64 MiB stops the run, and so does a line of JSON with
+    /// more than 8,192 properties or 32,768 values.
     #[arg(long, value_name = "PATH")]
     pub(crate) file: Option<PathBuf>,
 }

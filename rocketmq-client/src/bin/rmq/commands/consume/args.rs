@@ -44,8 +44,13 @@ pub(crate) struct ConsumeArgs {
     /// the same topics and filter.
     ///
     /// If this option is omitted, rmq uses pop if the group has a running POP consumer or a POP retry topic,
-    /// or if another option needs it, and otherwise pull. It refuses a group whose members divide the queues,
-    /// or in which another consumer runs that does not use POP.
+    /// or if another option or a priority topic needs it, and otherwise pull. A run that pulls without
+    /// --count fails at its idle timeout if a POP retry topic has appeared meanwhile.
+    ///
+    /// You must choose a mode if the group's members divide the queues, or another consumer of the topic does
+    /// not use POP. Unless a POP consumer is running, that also holds if group consumers have ever used the
+    /// group. It holds too if nothing points to POP and a consumer's kind is unknown: it has version 0.1.9 or
+    /// older, or you lack GET on the group.
     #[arg(long = "mode", value_enum, value_name = "MODE")]
     pub(crate) requested_mode: Option<ModeArg>,
 
@@ -63,8 +68,8 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) broadcast: Option<PathBuf>,
 
-    /// Where to start if the group has not consumed the topic before: `earliest`, `latest`, or a time (not in
-    /// pop mode) [default: earliest, or latest with --broadcast]
+    /// Where to start in queues where the group has no committed offset: `earliest`, `latest`, or a time (not
+    /// in pop mode) [default: earliest, or latest with --broadcast]
     ///
     /// A time selects the first message stored at or after it. Examples: 2026-05-01T12:00:00+08:00,
     /// "2026-05-01 12:00" or 20260501120000 (both local time), -1h, or Unix time in seconds or milliseconds.

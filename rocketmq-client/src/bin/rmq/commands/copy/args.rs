@@ -19,6 +19,10 @@ pub(crate) struct CopyArgs {
     topic: Vec<String>,
 
     /// The consumer group that records the progress at the source. It must have no running members
+    ///
+    /// The copy ends within 5 seconds if a member joins, since that member would miss what is copied. If the
+    /// group still lists an earlier copy, which may be dead, it first waits for up to 150 seconds. It cannot
+    /// see members behind a proxy that it does not use itself.
     #[arg(short, long, value_name = "NAME")]
     pub(super) group: String,
 
@@ -52,8 +56,9 @@ pub(crate) struct CopyArgs {
     /// offset that the target already has; if that differs, the exit code is 1.
     ///
     /// No offset is set if a group has members at either side, has no offsets in the topics, has retries that
-    /// wait, or has a shorter backlog at the target than at the source. Both sides must let the group
-    /// TOOLS_CONSUMER read the topics.
+    /// wait, or has a shorter backlog at the target than at the source. That check compares only counts, so
+    /// repeats and other messages can hide a gap. Both sides must let the group TOOLS_CONSUMER read the
+    /// topics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     #[arg(requires_all = ["brokers", "to_brokers"], conflicts_with = "follow")]
     pub(super) groups: Vec<String>,

@@ -14,16 +14,14 @@ use crate::{
 pub(crate) enum GroupCommand {
     /// Creates a consumer group on all master brokers, or on selected ones
     ///
-    /// --timeout applies separately to checking whether the group exists and to creating it.
-    ///
     /// Exit code: 0 created everywhere; 1 failed on some brokers, or the group already exists; 2 invalid
     /// arguments.
     Create(CreateGroupArgs),
     /// Deletes the settings and offsets of a consumer group that has no members
     ///
     /// Members behind a proxy are invisible, so the command also refuses a group that has received messages
-    /// in the last minute. The group's retry topics and dead letters are kept. --timeout applies separately
-    /// to planning and to deleting.
+    /// in the last minute. The group's retry topics and dead letters are kept. Delete the retry topics before
+    /// you reuse the name, or the new group receives their messages.
     ///
     /// Exit code: 0 deleted everywhere; 1 the group is in use, it failed on some brokers, or --yes is
     /// missing; 2 invalid arguments.
@@ -33,9 +31,10 @@ pub(crate) enum GroupCommand {
     /// LAG TIME is the age of the oldest uncommitted message. The in and out rates are measured by sampling
     /// the group twice. The command neither creates nor joins the group.
     ///
-    /// A queue without a committed offset shows no lag, whereas mqadmin counts from offset 0. The rates
-    /// include messages that a filter excludes. JSON output reports them as `flow`, but only with --interval
-    /// or --watch.
+    /// A queue without a committed offset shows no lag, whereas mqadmin counts from offset 0. In a static
+    /// topic, the offsets that a moved queue has jumped over count as lag until the group passes them. The
+    /// rates include messages that a filter excludes. JSON output reports them as `flow`, but only with
+    /// --interval or --watch.
     ///
     /// Exit code: 0 printed; 1 the group does not exist, or a broker failed; 2 invalid arguments.
     Describe(DescribeGroupArgs),
@@ -50,19 +49,30 @@ pub(crate) enum GroupCommand {
     /// Moves retries that are stranded in the retry topic of another kind of consumer
     ///
     /// POP consumers and group consumers use different retry topics, so switching from one kind to the other
-    /// can leave messages behind. `rmq group describe` lists them. Moved messages keep their id and topic,
-    /// and reach only this group. Stop ordered members first. If the command fails, run it again; one message
-    /// per broker may then be delivered twice.
+    /// can leave messages behind. `rmq group describe` lists them, but only once their retry delay or
+    /// invisible time has passed. Moved messages keep their id and topic, and reach only this group. Stop
+    /// ordered members first. If the command fails, run it again; one message per broker may then be
+    /// delivered twice.
+    ///
+    /// The running members show which kind the group uses now. Without members, a group that has ever had
+    /// group consumers counts as that kind, so after switching to POP, start the consumers first. For a pull
+    /// consumer or an ordered POP consumer, print the messages with `rmq message read` instead.
     ///
     /// Exit code: 0 moved, or none found; 1 failed on some brokers, or --yes is missing; 2 invalid arguments.
     Recover(RecoverGroupArgs),
     /// Resets a consumer group's offsets in a topic or a single queue, even while its members are running
     ///
     /// The offsets are recalculated when the plan is applied, so `latest` also skips messages that arrive in
-    /// between. --timeout applies separately to planning, to the reset, and to each request to a member.
+    /// between.
     ///
     /// The command waits until the running members have followed the reset, that is, moved to the new
-    /// offsets. It lists the members that have not, and those it cannot check.
+    /// offsets. If one has not, stop it, reset again, and start it. `not checked` is no error: the member is
+    /// a POP or pull consumer, cannot be queried, or may have caught up between two queries. A group or pull
+    /// consumer that has followed logs the event `position_changed`.
+    ///
+    /// The command refuses a group in which several members broadcast, since brokers from 5.2 tell only one:
+    /// stop them, and edit their offset files. It also refuses a static topic's queue that has moved or has
+    /// another id than its physical queue: use `Offsets::commit`.
     ///
     /// In JSON output, each broker's line lists `members`, with `id`, `queue_ids` and a `status`: `followed`,
     /// `not_followed`, or `unchecked` with a `reason`. In the plan, `may_repeat` counts the later messages

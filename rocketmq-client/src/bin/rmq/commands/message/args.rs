@@ -15,16 +15,18 @@ pub(crate) enum MessageCommand {
     /// Looks up stored messages by id, key or offset
     ///
     /// Finding a message proves that it was stored, even if its send failed with certainty Unknown. Not
-    /// finding it does not prove the opposite; the error explains why.
+    /// finding it does not prove the opposite: its broker may be stalled or down, and the message may be
+    /// delayed, uncommitted or expired. Only masters are asked. Their index can lag, and `rmq message read
+    /// --id` searches without it.
     ///
     /// Exit code: 0 found; 1 not found or unreadable; 2 invalid arguments. If one broker fails while another
     /// has the message, a lookup by id exits with 0 and a warning, and a lookup by key exits with 1.
     Get(GetMessageArgs),
     /// Prints a topic's messages without joining a group or committing offsets
     ///
-    /// Reads the queues one by one. Without --follow, it stops at the end offset that each queue had when the
-    /// command started. --timeout applies to each request. Access control must allow the TOOLS_CONSUMER
-    /// group, which exists on every broker.
+    /// Reads the queues one by one, from masters only, with up to eight requests at a time. Without --follow,
+    /// it stops at the end offset that each queue had when the command started. Access control must allow the
+    /// TOOLS_CONSUMER group, which exists on every broker.
     ///
     /// Exit code: 0 everything read; 1 some queues or messages could not be read; 2 invalid arguments.
     Read(ReadMessagesArgs),
@@ -103,7 +105,8 @@ pub(crate) struct ReadMessagesArgs {
     #[arg(long, value_parser = word)]
     pub(crate) key: Option<String>,
 
-    /// Only the messages with this tag
+    /// Only the messages with this tag. The brokers filter them, except with --until, behind the proxy, and
+    /// in static, retry, system and `BatchCQ` topics
     #[arg(long)]
     pub(crate) tag: Option<String>,
 
@@ -129,8 +132,8 @@ pub(crate) enum DlqCommand {
     ///
     /// The messages arrive after about a second. The attempt count is not reset, so a message that has used
     /// up its attempts gets one more. Brokers keep the dead letters, so a second run delivers them again; use
-    /// --from or --id to select new ones. Nothing is resent unless every selected message can be read.
-    /// --timeout applies to each request.
+    /// --from or --id to select new ones. Nothing is resent unless every selected message can be fetched. A
+    /// body that cannot be decoded is resent as it is stored.
     ///
     /// Exit code: 0 all resent; 1 some not resent, or --yes is missing; 2 invalid arguments.
     Resend(ResendArgs),

@@ -18,8 +18,6 @@ pub(crate) enum TopicCommand {
     Create(CreateTopicArgs),
     /// Deletes a topic and its messages from its brokers, and then removes its route
     ///
-    /// --timeout applies separately to planning and to deleting.
-    ///
     /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes or the choice of a cluster is
     /// missing; 2 invalid arguments.
     Delete(DeleteTopicArgs),
@@ -83,8 +81,11 @@ pub(crate) struct CreateTopicArgs {
     pub(crate) brokers: BrokerSelectionArgs,
 
     /// Updates the topic if it already exists, and prints the old and new values. Only the given settings
-    /// change. Without --brokers or --cluster, only brokers that already have the topic are affected. A lower
-    /// --queues applies only to sending while the removed queues store messages
+    /// change. Without --brokers or --cluster, only brokers that already have the topic are affected
+    ///
+    /// A lower --queues hides no messages: it applies only to sending while the removed queues store any,
+    /// even consumed ones. Repeat the command once those have expired, by default after 72 hours. In a
+    /// compacted topic they never expire.
     #[arg(long)]
     pub(crate) update: bool,
 
