@@ -16,7 +16,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use tokio::{
     sync::OnceCell,
     time::{Instant, sleep},
@@ -28,14 +27,14 @@ use super::{
 };
 use crate::{
     address::{broker::BrokerAddress, identity::is_ours},
-    cluster::{requests::optional::optional_call, time_limit::MAX_SILENCE},
-    consumer::status::monitor::{RouteHistory, TopicMonitor},
+    cluster::time_limit::MAX_SILENCE,
+    consumer::{
+        members::requests,
+        status::monitor::{RouteHistory, TopicMonitor},
+    },
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetStage},
-    protocol::{
-        consume::consumer_list::ConsumerGroup, offsets::committed_offset::Uncommitted, operation,
-        status::is_rejection,
-    },
+    protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
     runtime::{
         futures::{BoxFuture, boxed, join_all},
         sync::Mutex,
@@ -454,9 +453,8 @@ impl GroupStart {
     /// Also true if a broker does not list the members.
     async fn may_have_foreign_member(&self) -> bool {
         let client = &self.store.client;
-        let request = &ConsumerGroup { group: client.routes.namespace().qualify(&self.store.group) };
         let list = |broker: BrokerAddress| async move {
-            operation::call(&client.transport, &broker.peer, request, Bytes::new(), optional_call()).await
+            requests::list(client, &broker.peer, &self.store.group).await
         };
         let lists = join_all(client.routes.brokers(&self.monitor.settings.topic).into_iter().map(list)).await;
         !lists.iter().all(|ids| ids.as_ref().is_ok_and(|ids| ids.iter().all(|id| is_ours(id))))
