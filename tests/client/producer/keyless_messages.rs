@@ -1,6 +1,8 @@
 //! A broker refuses a single message without keys for a compacted topic. Within a batch, it confirms such a
 //! message and never delivers it.
 
+use std::time::Duration;
+
 use rocketmq_client::{AutoBatch, Message, Producer};
 use rocketmq_transport::Command;
 use tokio::time::Instant;
@@ -10,8 +12,15 @@ use crate::{
         durability_probes::{WAYS, send_list},
         ordered_sends::requests,
     },
-    support::network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, TWO_BROKERS, answer},
+    support::{
+        network::{
+            MS, Network, ONE_QUEUE, Reply, SEND, STORED, Scripted, TOPIC_SETTINGS, TWO_BROKERS, answer,
+        },
+        values::V5_5_0,
+    },
 };
+
+const V4_9_7: i16 = 407;
 
 fn compacted(request: &Command, _: usize) -> Reply {
     let is_batch = request.field("m").is_some_and(|is_batch| is_batch == "true");
@@ -68,6 +77,7 @@ async fn any_other_topic_costs_one_more_request_and_messages_with_keys_cost_none
             assert!(send_list(&producer, way, &messages(words)).await.iter().all(Result::is_ok));
         }
         assert_eq!(requests(&broker), ["k0 k1 k2", "0", "1 2", "3 4 5"], "{way}");
+        assert_eq!(broker.count(TOPIC_SETTINGS), 0, "{way}");
     }
 }
 
@@ -142,5 +152,64 @@ async fn a_batch_is_divided_only_once_however_many_slow_brokers_there_are() {
         let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3 4")).await;
         assert!(outcomes.iter().all(Result::is_ok), "{way}: {outcomes:?}");
         assert_eq!(brokers.iter().map(|broker| broker.count(SEND)).sum::<usize>(), 2, "{way}");
+    }
+}
+
+/// The ways in which a batch shares its timeout with the message before it, and need not keep the order.
+const UNORDERED: [&str; 2] = ["submit", "auto_batch"];
+
+/// A broker that answers a send as `script` does, but only after `delay`.
+fn slow_broker(
+    network: &Network,
+    delay: Duration,
+    settings: Reply,
+    script: fn(&Command, usize) -> Reply,
+) -> Scripted {
+    network.name_server(ONE_QUEUE);
+    network.peer("a:1", move |request, number| match script(request, number) {
+        _ if request.code().0 == TOPIC_SETTINGS => settings,
+        Reply::Answer(_, code, remark) => Reply::Answer(delay, code, remark),
+        _ => Reply::Stored(delay, 0),
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_batch_needs_the_time_of_only_one_response_from_a_slow_broker() {
+    for way in UNORDERED {
+        for (version, questions) in [(V5_5_0, 1), (V4_9_7, 0)] {
+            let network = Network::default();
+            let broker = slow_broker(&network, 2_800 * MS, Reply::Body(MS, "{}"), |_, _| STORED);
+            broker.set_version(version);
+            let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3")).await;
+            assert!(outcomes.iter().all(Result::is_ok), "{way}: {outcomes:?}");
+            assert_eq!(requests(&broker), ["0", "1 2 3"], "{way}");
+            assert_eq!(broker.count(TOPIC_SETTINGS), questions, "{way}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_broker_gets_no_batch_without_keys_unless_it_denies_compaction() {
+    let settings = [
+        Reply::Body(MS, r#"{"attributes":{"cleanup.policy":"COMPACTION"}}"#),
+        Reply::Body(MS, "<html>"),
+        answer(3, "not supported"),
+        answer(16, "no permission"),
+        answer(17, "no such topic"),
+        Reply::Silence,
+    ];
+    for (way, settings) in UNORDERED.into_iter().flat_map(|way| settings.map(|it| (way, it))) {
+        let network = Network::default();
+        let broker = slow_broker(&network, 500 * MS, settings, compacted);
+        broker.set_version(V5_5_0);
+        let producer = producer(&network);
+        for _ in 0..3 {
+            for outcome in send_list(&producer, way, &messages("0 1 2")).await {
+                assert!(outcome.unwrap_err().to_string().contains("key is missing"), "{way}: {settings:?}");
+            }
+        }
+        // An unanswered question ends with the message that it was asked for.
+        let questions = if matches!(settings, Reply::Silence) { 3 } else { 1 };
+        assert_eq!(broker.count(TOPIC_SETTINGS), questions, "{way}: {settings:?}");
     }
 }

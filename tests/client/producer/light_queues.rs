@@ -6,11 +6,12 @@ use rocketmq_transport::{Certainty, test_support::steady_clock};
 use tokio::time::sleep;
 
 use crate::support::{
-    network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message},
+    network::{
+        MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TOPIC_SETTINGS, TWO_BROKERS, answer, message,
+    },
     values::{SECOND, V5_5_0},
 };
 
-const TOPIC_SETTINGS: i32 = 351;
 const V5_3_1: i16 = 475;
 const DISABLED: Reply = Reply::Answer(MS, 17, "No topic in this broker");
 const ENABLED: Reply = Reply::Body(MS, r#"{"readQueueNums":1,"writeQueueNums":1,"perm":6}"#);

@@ -45,7 +45,7 @@ pub(crate) use self::{
 use crate::support::{
     network::{
         ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL, SEND,
-        UNREGISTER,
+        TOPIC_SETTINGS, UNREGISTER,
     },
     records::{Place, record_at},
     values::{is_check, number},
@@ -416,6 +416,7 @@ impl Brokers {
             SEND_REPLY => return self.pass_reply_on(broker, request),
             END_TRANSACTION => return self.end_transaction(request),
             GROUP_SETTINGS => return self.group_settings(broker, request),
+            TOPIC_SETTINGS => return with_body(json!({ "topicName": text(request, "topic") })),
             RUNTIME_INFO => return self.runtime_info(server),
             BROKER_CONFIG => return self.config(server),
             VIEW_MESSAGE if self.shows_records => return self.view(request),

@@ -36,6 +36,7 @@ pub(crate) const HEARTBEAT: i32 = 34;
 pub(crate) const UNREGISTER: i32 = 35;
 pub(crate) const MEMBERS: i32 = 38;
 pub(crate) const PULL: i32 = 11;
+pub(crate) const TOPIC_SETTINGS: i32 = 351;
 pub(crate) const GROUP_SETTINGS: i32 = 352;
 /// The response to [`GROUP_SETTINGS`] that allows a send-back.
 pub(crate) const ONE_RETRY_QUEUE: &str = r#"{"groupName":"billing","retryQueueNums":1}"#;

@@ -9,7 +9,7 @@
 //! 3. If a request is rejected, its messages are sent one by one.
 //! 4. The task's `Drop` marks the batch as finished.
 
-use std::{iter, sync::Arc};
+use std::{iter, pin::pin, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -35,8 +35,12 @@ use crate::{
             keyless::is_keyless,
         },
     },
-    runtime::futures::boxed,
+    runtime::futures::{BoxFuture, boxed},
 };
+
+/// The broker is asked for the topic's settings once a head without keys has used this fraction of its time.
+/// So a healthy broker gets no request for which the account may lack the permission.
+const QUESTION_DELAY_DIVISOR: u32 = 30;
 
 /// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else
 /// fails the remaining messages.
@@ -83,14 +87,22 @@ impl BatchTask {
             // Submitted batches wait here, so that the transport's admission limits do not refuse them.
             Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
         };
-        // There is one part, unless brokers have refused the size of the batch. A part that is too large
-        // returns its messages to the batch, from which they are taken again in smaller parts.
-        let mut requests = FuturesUnordered::new();
-        loop {
-            requests.extend(iter::from_fn(|| self.sender().take()).map(|part| boxed(self.send(part))));
-            let Some(parts) = requests.next().await else { return };
-            requests.extend(parts.into_iter().map(|part| boxed(self.send(part))));
-        }
+        self.send_all(Vec::new()).await;
+    }
+
+    /// Sends `parts` and the messages in the batch, all at the same time.
+    fn send_all<'a>(&'a self, mut parts: Vec<Sending<'a>>) -> BoxFuture<'a, ()> {
+        boxed(async move {
+            let mut requests = FuturesUnordered::new();
+            loop {
+                // The batch is one part, unless brokers have refused its size. A part that is too large
+                // returns its messages to the batch, from which they are taken again in smaller parts.
+                let taken = iter::from_fn(|| self.sender().take());
+                requests.extend(parts.into_iter().chain(taken).map(|part| boxed(self.send(part))));
+                let Some(further) = requests.next().await else { return };
+                parts = further;
+            }
+        })
     }
 
     /// Sends messages in one request. Returns those that need further requests, to be made at the same time.
@@ -125,20 +137,37 @@ impl BatchTask {
         division: Division,
         mut end: BatchEnd,
     ) -> Vec<Sending<'a>> {
-        let Division { cause, queue, alternative } = division;
+        let Division { cause, queue, peer, alternative } = division;
         let keyless = || rest.entries.iter().position(|entry| is_keyless(&entry.message));
         let index = (cause == DivisionCause::Keyless).then(keyless).flatten().unwrap_or(0);
         let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
         end.keys.remove(index);
-        (head.first_queue, rest.first_queue) = (Some(queue), None);
+        (head.first_queue, rest.first_queue) = (Some(queue.clone()), None);
         if cause == DivisionCause::Probe && alternative == Alternative::Available {
             // A probe can be slow, and the other broker can take the rest meanwhile.
             return vec![head, rest];
         }
         let deadline = head.entries[0].deadline;
-        let head_end = head.request().await;
-        end.result = head_end.result.clone().map_err(SendError::into_batch);
-        head.deliver_outcome(head_end);
+        let mut head_result = pin!(async move {
+            let end = head.request().await;
+            let result = end.result.clone();
+            head.deliver_outcome(end);
+            result
+        });
+        let is_accepted = async {
+            sleep(deadline.remaining(Instant::now()) / QUESTION_DELAY_DIVISOR).await;
+            self.producer.keyless.ask(&self.producer.client, &peer, &queue).await
+        };
+        tokio::select! {
+            biased;
+            result = &mut head_result => end.result = result.map_err(SendError::into_batch),
+            // After a slow head, the rest may not have the time for a response of its own.
+            true = is_accepted, if cause == DivisionCause::Keyless => {
+                rest.first_queue = Some(queue);
+                _ = tokio::join!(head_result, self.send_all(vec![rest]));
+                return Vec::new();
+            }
+        }
         let now = Instant::now();
         let has_time = |entry: &BatchEntry| entry.deadline.remaining(now) > plan::MIN_REMAINING;
         match &end.result {

@@ -55,7 +55,8 @@ use crate::{
 /// - uses [`SendOptions`](crate::SendOptions) other than a deadline;
 /// - goes to a retry topic;
 /// - is the first without [keys](crate::Message::with_keys) for its topic and broker, since a compacted topic
-///   refuses such a message only if it comes alone. The rest of its batch waits for it;
+///   refuses such a message only if it comes alone. The rest of its batch waits for it, or until the broker
+///   has said that the topic is not compacted;
 /// - probes a broker that has not replicated or flushed;
 /// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
 ///
