@@ -865,8 +865,8 @@ const POSITION_STEPS: &[(&str, &str)] = &[
     ),
     (
         "chosen",
-        "choose_start has overridden the broker's offset. To reset the group, change the offsets that this \
-         hook returns.",
+        "choose_start has overridden the broker's offset, and the consumer continues at the chosen one. To \
+         reset the group, change the offsets that this hook returns.",
     ),
 ];
 
