@@ -861,7 +861,7 @@ const POSITION_STEPS: &[(&str, &str)] = &[
     (
         "overtaken",
         "Another member or an operator stored a later offset while this member was cut off from the broker. \
-         Look for a network outage.",
+         Look for a network outage. A position that choose_start or seek has chosen is kept instead.",
     ),
     (
         "chosen",

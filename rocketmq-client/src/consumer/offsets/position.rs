@@ -49,7 +49,8 @@ pub enum InvalidOffset {
     /// If the offset is past the end of the queue, the consumer resumes at the first message that was stored
     /// after the last one it pulled. If it has not pulled any, it resumes at the first message stored since
     /// the broker's last restart or election. In that case the whole queue is read if no message can be shown
-    /// to be older, or if the offset is past the end by more than a fifth of the queue's length.
+    /// to be older, or if the offset is past the end by more than a fifth of the queue's length. If the
+    /// broker does not respond to the request for its boot time, the queue waits for up to 5 minutes.
     #[default]
     Earliest,
     /// Resume at the end of the queue, so that only new messages are received.

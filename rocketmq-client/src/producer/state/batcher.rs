@@ -54,6 +54,8 @@ use crate::{
 /// - has a delay, a priority, a lite topic, light message queues or a sharding key;
 /// - uses [`SendOptions`](crate::SendOptions) other than a deadline;
 /// - goes to a retry topic;
+/// - is the first without [keys](crate::Message::with_keys) for its topic and broker, since a compacted topic
+///   refuses such a message only if it comes alone;
 /// - probes a broker that has not replicated or flushed;
 /// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
 ///

@@ -51,7 +51,7 @@ pub(crate) enum GroupCommand {
     /// POP consumers and group consumers use different retry topics, so switching from one kind to the other
     /// can leave messages behind. `rmq group describe` lists them, but only once their retry delay or
     /// invisible time has passed. Moved messages keep their id and topic, and reach only this group. Stop
-    /// ordered members first. If the command fails, run it again; one message per broker may then be
+    /// ordered members first. If the command fails, run it again; two messages per broker may then be
     /// delivered twice.
     ///
     /// The running members show which kind the group uses now. Without members, a group that has ever had
