@@ -27,6 +27,7 @@ async fn assert_readable(broker: &EmbeddedBroker) {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_has_the_stored_bytes_and_mixed_sizes_share_requests() {
     for format in [CompressionFormat::Zlib, CompressionFormat::Lz4, CompressionFormat::Zstd] {
         let (source, target) = (one_queue().await, one_queue().await);

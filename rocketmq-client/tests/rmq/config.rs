@@ -49,6 +49,7 @@ async fn each_format_is_read_from_its_section_and_options_win() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn yaml_resolves_as_in_the_common_loaders() {
     let broker =
         EmbeddedBroker::builder().topic("shop%orders", 1).topic("bank%fees", 1).topic("007%spies", 1);
@@ -84,6 +85,7 @@ async fn yaml_resolves_as_in_the_common_loaders() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
     let long = "#".repeat((1 << 20) + 1);
     for (name, content, more, expected) in [
@@ -172,6 +174,7 @@ async fn produce(content: &str, line: &str) -> ProcessOutput {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn options_and_the_environment_fill_in_single_credentials() {
     let broker = EmbeddedBroker::builder().credentials("me", "hush").start().await.unwrap();
     for (credentials, line) in [
@@ -211,6 +214,7 @@ async fn a_secret_that_only_contains_a_placeholder_stays_as_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_file_needs_no_address_and_no_variable_that_an_option_replaces() {
     let broker = EmbeddedBroker::builder().topic("shop%orders", 1).start().await.unwrap();
     let namesrv = broker.namesrv().as_str();
@@ -288,6 +292,7 @@ async fn the_first_error_for_a_spring_file_has_our_keys() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn deep_nesting_and_large_aliases_are_refused_at_the_limit() {
     for content in [
         format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a,".repeat(200)),

@@ -211,6 +211,7 @@ async fn an_interrupt_ends_a_run_whose_output_is_not_read() {
 }
 
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
+#[cfg_attr(target_os = "linux", ignore = "long: tests/run has it")]
 #[tokio::test]
 async fn a_message_that_cannot_be_written_is_an_error_and_is_delivered_again() {
     let cluster = Cluster::with(&[b"1"]).await;

@@ -134,6 +134,7 @@ async fn an_ordered_run_releases_its_queue_for_the_next_one() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_member_that_cannot_join_or_lock_does_not_report_an_empty_topic() {
     let fails = async |code: u16| {
         let cluster = Cluster::with_queues(1).await;

@@ -49,6 +49,7 @@ async fn a_group_whose_offset_is_past_the_end_does_not_count_as_done() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_keeps_the_order_needs_few_round_trips_and_resumes() {
     let (source, target, line) = clusters(200).await;
     // The source's other requests, such as commits, depend on the time and not on the number of messages.
@@ -95,6 +96,7 @@ async fn the_memory_of_a_copy_does_not_grow_with_the_topic() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_refusal_ends_the_copy_and_the_next_run_leaves_no_gap() {
     let (_source, target, line) = clusters(40).await;
     set_fault(&target, "code=310,skip=3,answer=16:no permission");
@@ -107,6 +109,7 @@ async fn a_refusal_ends_the_copy_and_the_next_run_leaves_no_gap() {
 }
 
 #[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
 #[tokio::test]
 async fn the_next_run_leaves_no_gap_after_any_signal() {
     for (signal, code) in [("INT", Some(1)), ("KILL", None)] {
@@ -123,6 +126,7 @@ async fn the_next_run_leaves_no_gap_after_any_signal() {
 }
 
 #[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
 #[tokio::test]
 async fn a_following_copy_waits_out_a_restart_of_either_side() {
     let (source, target, line) = clusters(1).await;
@@ -144,6 +148,7 @@ async fn a_following_copy_waits_out_a_restart_of_either_side() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_ends_at_the_ends_of_its_start_also_across_a_restart_of_the_source() {
     let (source, target, line) = clusters(10).await;
     set_fault(&target, "code=310,answer=17:not here");
@@ -161,6 +166,7 @@ async fn a_copy_ends_at_the_ends_of_its_start_also_across_a_restart_of_the_sourc
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_stops_before_the_first_message_keeps_its_keys() {
     let (source, target, line) = clusters(1).await;
     assert_eq!(rmq(&line).await.code, Some(0));
@@ -196,6 +202,7 @@ async fn a_copy_that_is_not_replicated_is_not_committed() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_long_outage_ends_the_copy() {
     let (_source, target, line) = clusters(1).await;
     set_fault(&target, "code=310,answer=17:not here");
@@ -232,6 +239,7 @@ async fn a_copy_keeps_its_content_and_records_the_original_whatever_its_size() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_services_group_gets_the_rest_and_fails_while_it_runs_or_has_retries() {
     let source =
         EmbeddedBroker::builder().topic("t", 1).delay_levels([Duration::ZERO]).start().await.unwrap();
@@ -260,6 +268,7 @@ async fn a_services_group_gets_the_rest_and_fails_while_it_runs_or_has_retries()
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_ends_when_a_service_joins_its_group_and_needs_no_admin_permission_to_see_that() {
     let (source, target, line) = clusters(1).await;
     // This request lists a group's connections.
@@ -275,6 +284,7 @@ async fn a_copy_ends_when_a_service_joins_its_group_and_needs_no_admin_permissio
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_from_the_latest_message_ends_without_any_and_the_next_run_continues_there() {
     let (source, target, line) = clusters(1).await;
     let line = format!("{line} --from latest");
@@ -284,6 +294,7 @@ async fn a_copy_from_the_latest_message_ends_without_any_and_the_next_run_contin
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn no_run_passes_an_unreadable_message() {
     let (source, target) = (one_queue().await, one_queue().await);
     let transport = Transport::new(TransportConfig::default()).unwrap();
@@ -366,6 +377,7 @@ async fn the_target_has_its_own_credentials_and_never_gets_those_of_the_source()
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_run_waits_for_a_named_broker_that_is_down_at_its_start() {
     let (source, target, line) = clusters(1).await;
     for (cluster, side) in [(&source, "source"), (&target, "target")] {
@@ -385,6 +397,7 @@ async fn a_run_waits_for_a_named_broker_that_is_down_at_its_start() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_run_without_all_names_prints_the_options_and_a_named_broker_need_not_have_the_topic() {
     let (source, _target, line) = clusters(1).await;
     for options in ["", "--brokers broker-0 --to-brokers broker-0,broker-1,broker-2"] {
@@ -400,6 +413,7 @@ async fn a_run_without_all_names_prints_the_options_and_a_named_broker_need_not_
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn with_equal_totals_each_queue_goes_to_the_one_at_its_position_also_after_the_source_is_closed() {
     let source = EmbeddedBroker::builder().brokers(2).topic("t", 4).start().await.unwrap();
     let target = EmbeddedBroker::builder().brokers(4).topic("t", 2).start().await.unwrap();
@@ -417,6 +431,7 @@ async fn with_equal_totals_each_queue_goes_to_the_one_at_its_position_also_after
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_run_waits_until_the_brokers_have_dropped_an_earlier_copy() {
     let (source, target, line) = clusters(1).await;
     let mut earlier =
@@ -443,6 +458,7 @@ async fn the_wait_for_an_end_that_never_comes_is_bounded() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_of_a_copy_replaces_its_record_and_full_properties_leave_it_out() {
     let clusters = [one_queue().await, one_queue().await, one_queue().await];
     let producer = async |cluster| client(cluster).producer("shop").timeout(PATIENCE).build().unwrap();
@@ -462,6 +478,7 @@ async fn a_copy_of_a_copy_replaces_its_record_and_full_properties_leave_it_out()
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_is_exempt_from_a_proxys_check_of_types_and_an_older_proxy_gets_a_remedy() {
     let (source, target) = (one_queue().await, one_queue().await);
     orders::store(&source, 0..1).await;
@@ -505,6 +522,7 @@ async fn a_refusal_in_one_topic_ends_a_copy_that_follows_several() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_closed_broker_of_the_target_does_not_move_the_queues_of_the_others() {
     let start = || EmbeddedBroker::builder().brokers(3).topic("t", 2).start();
     let (source, target) = (start().await.unwrap(), start().await.unwrap());

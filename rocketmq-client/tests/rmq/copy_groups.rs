@@ -63,6 +63,7 @@ async fn committed(cluster: &EmbeddedBroker, group: &str, topic: &str) -> Vec<i6
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn groups_continue_where_they_stood_with_their_settings_and_keep_offsets_that_exist() {
     let source = EmbeddedBroker::builder().brokers(2).topic("t", 2).topic("u", 1).start().await.unwrap();
     let target = EmbeddedBroker::builder().brokers(3).start().await.unwrap();
@@ -104,6 +105,7 @@ async fn groups_continue_where_they_stood_with_their_settings_and_keep_offsets_t
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
     let (source, target) = (one_queue().await, one_queue().await);
     fill(&source, "t", &[1]).await;
@@ -139,6 +141,7 @@ async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_group_stops_at_a_copy_from_another_cluster_with_the_same_names() {
     let (source, namesake, target) = (one_queue().await, one_queue().await, one_queue().await);
     fill(&source, "t", &[3]).await;
@@ -154,6 +157,7 @@ async fn a_group_stops_at_a_copy_from_another_cluster_with_the_same_names() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_that_a_service_forwards_is_a_new_message() {
     let (source, target) = (one_queue().await, one_queue().await);
     fill(&source, "t", &[1]).await;
@@ -175,6 +179,7 @@ async fn a_copy_that_a_service_forwards_is_a_new_message() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn no_group_moves_to_a_target_that_lacks_its_backlog() {
     let (source, rehearsal) = (one_queue().await, one_queue().await);
     let target = EmbeddedBroker::start().await.unwrap();
@@ -221,6 +226,7 @@ async fn consecutive_copies_are_not_read() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn only_an_unused_topic_is_completed_at_the_brokers_that_lack_it() {
     let source =
         EmbeddedBroker::builder().topic("t", 4).topic("used", 4).topic("other", 4).start().await.unwrap();

@@ -125,6 +125,7 @@ async fn ports_of_other_protocols_are_found() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn each_mistake_with_tls_has_its_own_finding() {
     let (authority, other, cluster) =
         (Authority::new(), Authority::new(), start(EmbeddedBroker::builder()).await);
@@ -154,6 +155,7 @@ async fn an_announced_address_that_leads_nowhere_is_cured_by_its_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn slow_statistics_only_skip_the_check_of_the_disk() {
     let cluster = start(EmbeddedBroker::builder()).await;
     cluster.set_faults(FaultSite::EveryBroker, ["code=28,never".parse().unwrap()]).unwrap();
@@ -189,6 +191,7 @@ async fn missing_and_wrong_keys_are_told_apart() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn routes_versions_settings_and_disks_are_checked() {
     for (queues, version, setting, disk, expected) in [
         ((4, 6), 513, "timerWheelEnable=true", "0.9", &[][..]),
@@ -246,6 +249,7 @@ async fn the_pasted_remedy_for_one_broker_leaves_the_other_one_closed() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
     let cluster = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let namesrv = cluster.namesrv().as_str();

@@ -34,6 +34,7 @@ async fn one_line_gets_a_sentence_bars_an_outcome_a_cause_and_commands() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_line_reads_the_same_in_every_wrapping() {
     let dated = format!("{TIME}  {LINE}");
     let coloured = dated.replace('=', "\x1b[0m\x1b[2m=\x1b[0m").replace("WARN", "\x1b[33mWARN\x1b[0m");
@@ -257,6 +258,7 @@ async fn a_log_after_the_html_option_is_read_and_not_overwritten() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_endless_line_and_ever_new_peers_take_bounded_memory() {
     let mut child = command(["explain"]).stdin(Stdio::piped()).spawn().unwrap();
     let peers: String = (0..5000).map(|peer| LINE.replace("a:10911", &format!("a:{peer}")) + "\n").collect();

@@ -13,6 +13,7 @@ async fn report(log: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_is_not_blamed_for_what_the_network_can_cause() {
     for line in [
         LINE.to_owned(),
@@ -30,6 +31,7 @@ async fn a_broker_is_not_blamed_for_what_the_network_can_cause() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn local_resources_and_certificates_are_named_whichever_server_is_dialled() {
     let tls = |kind| TlsError::new(kind, None, "details").to_string();
     for (reason, party) in [
@@ -141,6 +143,7 @@ async fn mistakes_in_the_settings_are_the_applications_and_lead_to_the_doctor() 
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_mistake_in_a_request_is_the_applications_whatever_its_status() {
     let application = &["application"][..];
     let either = &["application", "broker"][..];
@@ -261,6 +264,7 @@ async fn a_failed_dial_names_the_kind_of_server_that_was_dialled() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_warning_names_each_party_that_can_cause_it() {
     let forbidden = "error=a:1 answered 16: User:bob has no permission to access Cluster:c";
     let cases = [

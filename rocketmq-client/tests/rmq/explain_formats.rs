@@ -51,6 +51,7 @@ fn formats((level, number): (&str, u8), target: &str, message: &str, fields: &Va
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_failure_and_a_warning_give_the_same_finding_in_each_format() {
     let failure = json!({
         "code_id": "RMQ-T06", "stage": "Connect", "certainty": "NotSent", "elapsed_ms": 5, "broker": "a",

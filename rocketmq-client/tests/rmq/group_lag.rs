@@ -107,6 +107,7 @@ async fn a_reset_of_one_queue_moves_no_other_and_a_wrong_one_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_plan_counts_what_a_member_may_repeat_and_a_group_without_one_gets_that_as_its_cause() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     run(&broker, "produce -t t --count 51").await;

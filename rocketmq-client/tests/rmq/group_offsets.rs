@@ -88,6 +88,7 @@ async fn a_group_gets_the_offsets_of_another_but_not_its_retries() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn no_offsets_are_copied_from_a_group_without_any_or_to_one_that_is_missing_or_running() {
     let (broker, client) = cluster().await;
     let member = client.group_consumer("other").subscribe("u", MessageFilter::All).build().unwrap();

@@ -37,6 +37,7 @@ fn assert_ended(ended: &ProcessOutput, code: i32, text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_huge_or_endless_key_file_is_refused() {
     let folder = folder_with("small", "");
     File::create(folder.path().join("huge")).unwrap().set_len(400 << 20).unwrap();
@@ -65,6 +66,7 @@ fn objects() -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_ignored_member_of_a_json_line_is_not_loaded() {
     let folder = folder_with("lines", format!(r#"{{"msg_id":"1","other":{},"body":"a"}}"#, objects()));
     let ended = capped(&folder, "produce --embedded --input json --file lines").await;
@@ -73,6 +75,7 @@ async fn an_ignored_member_of_a_json_line_is_not_loaded() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_json_line_with_too_many_values_is_refused() {
     for member in ["body", "keys", "properties", "delay"] {
         let folder = folder_with("lines", format!(r#"{{"{member}":{}}}"#, objects()));
@@ -97,6 +100,7 @@ async fn a_yaml_comment_of_old_line_breaks_is_read_in_linear_time() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn nested_merge_keys_cannot_fill_the_memory() {
     let table = Vec::from_iter((0..60_000).map(|number| format!("k{number}: 1"))).join(",");
     let folder = folder_with("a.yaml", format!("a: {}{{{table}}}{}", "{<<: ".repeat(60), "}".repeat(60)));
@@ -104,6 +108,7 @@ async fn nested_merge_keys_cannot_fill_the_memory() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn aliases_of_a_long_tag_cannot_fill_the_memory() {
     let (tag, aliases) = ("t".repeat(500_000), "*a,".repeat(10_000));
     for node in [format!("!{tag} 1"), format!("[!{tag} 1]"), format!("!<{tag}> {{}}")] {
@@ -131,6 +136,7 @@ async fn a_line_without_an_end_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_log_file_is_read_past_the_hole_that_its_rotation_has_left() {
     let folder = folder_with("log", [&vec![0; 65 << 20][..], b"\nother\n"].concat());
     let ended = capped(&folder, "explain log --output json").await;

@@ -47,6 +47,8 @@ mod round_trips;
 mod saved_files;
 mod stranded;
 mod stub_broker;
+#[cfg(target_os = "linux")]
+mod sweep;
 #[cfg(unix)]
 mod terminal;
 mod tls;

@@ -99,6 +99,7 @@ async fn a_message_is_found_in_every_way_and_its_text_stays_text() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn not_found_says_what_it_proves_and_differs_from_a_broker_that_fails() {
     let brokers = Brokers::start().await;
     let sent = brokers.send(0, Message::new("t", "x").with_keys(["k"])).await;
@@ -165,6 +166,7 @@ async fn a_misspelled_group_is_not_said_to_have_no_dead_letters() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn nothing_is_resent_without_yes_or_from_an_incomplete_list() {
     let brokers = Brokers::start().await;
     brokers.run("group create -g g", 0, "").await;
@@ -188,6 +190,7 @@ async fn nothing_is_resent_without_yes_or_from_an_incomplete_list() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_resend_without_a_response_is_unknown_and_is_not_repeated() {
     let brokers = Brokers::start().await;
     brokers.dead_letters(&[0, 0, 1]).await;
@@ -213,6 +216,7 @@ async fn a_resend_takes_as_long_as_a_distant_broker_needs_and_shows_its_progress
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn matches_that_exceed_a_frame_are_truncated() {
     let brokers = Brokers::start().await;
     for _ in 0..20 {

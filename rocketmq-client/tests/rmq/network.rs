@@ -88,6 +88,7 @@ async fn a_proxy_resolves_the_name_server_and_reaches_the_broker() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_invalid_map_or_proxy_is_named_without_the_password() {
     for (arguments, error) in [
         ("--map a:1=b", r#""a:1=b" in the address map has a port on one side only"#),

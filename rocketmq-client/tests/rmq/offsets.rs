@@ -81,6 +81,7 @@ total lag: 3 in 3 of 4 queues
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_stalled_queue_gives_code_1_and_its_stage_while_the_others_are_printed() {
     let (_broker, address) = broker("--fault code=30,queue=2,never").await;
     produce(&address, 4).await;

@@ -161,6 +161,7 @@ async fn a_name_server_that_refuses_connections_fails_every_send_in_stage_route(
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_run_without_a_name_server_ends_after_one_timeout_and_counts_the_rest() {
     let (_socket, dead) = closed_port();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -249,6 +250,7 @@ async fn requests_are_signed_with_the_secret_key_of_a_file_or_the_environment_wh
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn large_messages_wait_for_admission() {
     let ended = rmq("produce --embedded --size 4M --count 100").await;
     assert!(ended.code == Some(0) && ended.out.contains("100 of 100"), "{ended:?}");

@@ -29,6 +29,7 @@ async fn consumed_messages_are_copied_with_new_ids() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_invalid_line_ends_the_run_with_its_number() {
     for (line, reason) in [
         ("apples", "not a single JSON object"),

@@ -35,6 +35,7 @@ async fn commits_that_stay_unconfirmed_are_named_and_fail_the_run() {
 }
 
 #[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
 #[tokio::test]
 async fn an_interrupt_ends_the_wait() {
     let (_broker, line) = broker("code=37,answer=2:busy", NO_CHECK).await;

@@ -82,6 +82,7 @@ async fn a_send_has_three_seconds_by_default() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn ten_thousand_messages_to_an_embedded_broker_are_all_stored() {
     let ended = rmq("produce --embedded --count 10000").await;
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""), "{ended:?}");

@@ -77,6 +77,7 @@ async fn a_backup_of_version_0_2_0_is_restored_whole() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_restore_needs_few_round_trips() {
     let folder = TempDir::new().unwrap();
     let file = save(&folder, &backup(20).await);
@@ -90,6 +91,7 @@ async fn a_restore_needs_few_round_trips() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_restore_stops_at_its_first_failure_and_says_where_to_continue() {
     // Empty lines have numbers too.
     let backup = backup(60).await.replace('\n', "\n\n");
@@ -124,6 +126,7 @@ async fn a_failed_line_without_an_order_stops_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_body_that_was_compressed_from_more_than_the_limit_is_restored() {
     let (target, line) = target().await;
     let body = "x".repeat(5 << 20);

@@ -1,6 +1,9 @@
 //! The sequential round trips of commands, at a usual size with one broker and at a large size with several.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use futures_util::{StreamExt as _, stream};
 use rocketmq_client::{
@@ -8,7 +11,12 @@ use rocketmq_client::{
 };
 use serde_json::{Value, json};
 
-use crate::{fixtures::file_in, lockstep::count, process::PATIENCE};
+use crate::{
+    fixtures::file_in,
+    lockstep::{Cost, count},
+    process::PATIENCE,
+    sweep,
+};
 
 struct Cluster {
     broker: EmbeddedBroker,
@@ -75,12 +83,29 @@ impl Costs {
     ) -> (String, usize) {
         let (ended, cost) = count(&format!("{line} -n {}", cluster.broker.namesrv())).await;
         assert_eq!(ended.code, Some(code), "{line}: {}", ended.err);
+        self.check(cluster, line, limit, &cost);
+        (ended.out, cost.bytes)
+    }
+
+    /// As [`run`](Self::run), for a command whose lists of offsets compete with reads of single queues.
+    ///
+    /// After each [`SLOW_READ`], a call starts more single reads, which take one more round trip. So the
+    /// limit grows with the time that a busy machine takes.
+    async fn run_with_lists(&mut self, cluster: &Cluster, line: &str, limit: usize) -> String {
+        let began = Instant::now();
+        let (ended, cost) = count(&format!("{line} -n {}", cluster.broker.namesrv())).await;
+        let delays = (began.elapsed().as_millis() / SLOW_READ.as_millis()) as usize;
+        assert_eq!(ended.code, Some(0), "{line}: {}", ended.err);
+        self.check(cluster, line, limit + MAX_CALLS * delays, &cost);
+        ended.out
+    }
+
+    fn check(&mut self, cluster: &Cluster, line: &str, limit: usize, cost: &Cost) {
         let report = format!("{line}, {} brokers, limit {limit}: {cost:?}", cluster.broker.brokers().count());
         println!("{report}");
         if cost.round_trips > limit || cost.in_flight > MAX_IN_FLIGHT {
             self.0.push(report);
         }
-        (ended.out, cost.bytes)
     }
 
     fn finish(self) {
@@ -101,25 +126,25 @@ fn column(lines: &str, name: &str) -> Vec<String> {
 #[tokio::test]
 async fn the_offsets_of_many_queues_are_read_together() {
     let mut costs = Costs::default();
-    for (brokers, per_broker) in [(1, 100), (2, 1000)] {
+    for (brokers, per_broker) in sweep::cases([(1, 100), (2, 1000)]) {
         let cluster = Cluster::start(brokers, per_broker).await;
         let queues = cluster.queues("t").await;
         let filled = Vec::from_iter(queues.iter().filter(|queue| queue.id() % 2 == 0).cloned());
         cluster.fill(&filled, 1, numbered).await;
-        let (out, _) = costs.run(&cluster, "offsets -t t -g g --output json", 16).await;
+        let out = costs.run_with_lists(&cluster, "offsets -t t -g g --output json", 16).await;
         assert_eq!(column(&out, "committed"), vec!["null"; queues.len()]);
         // Filled queues have the offset 0 or 1, and empty ones may also have none.
         let committed = |queue: &MessageQueue| {
             [Some(0), Some(0), Some(1), None, Some(0), Some(1)][queue.id() as usize % 6]
         };
         cluster.commit(queues.iter().filter_map(|queue| Some((queue.clone(), committed(queue)?)))).await;
-        let (out, _) = costs.run(&cluster, "offsets -t t -g g --output json", 16).await;
+        let out = costs.run_with_lists(&cluster, "offsets -t t -g g --output json", 16).await;
         let json = |queue| json!(committed(queue)).to_string();
         assert_eq!(column(&out, "committed"), Vec::from_iter(queues.iter().map(json)));
-        let (out, _) = costs.run(&cluster, "offsets -t t --output json", 8).await;
+        let out = costs.run_with_lists(&cluster, "offsets -t t --output json", 8).await;
         assert_eq!(column(&out, "offset"), ["1", "0"].repeat(queues.len() / 2));
-        costs.run(&cluster, "offsets -t t --at earliest", 8).await;
-        costs.run(&cluster, "message read -t t --count 1", 16).await;
+        costs.run_with_lists(&cluster, "offsets -t t --at earliest", 8).await;
+        costs.run_with_lists(&cluster, "message read -t t --count 1", 16).await;
         let searches = per_broker as usize / 8;
         costs.run(&cluster, "offsets -t t --at 2020-01-01", searches + 8).await;
         costs.run(&cluster, "message read -t t", filled.len() / 4 + 16).await;
@@ -145,7 +170,7 @@ async fn the_offsets_of_many_queues_are_read_together() {
 #[tokio::test]
 async fn pages_are_read_ahead_and_printed_in_order() {
     let mut costs = Costs::default();
-    for (brokers, per_broker, per_queue) in [(1, 1, 1000), (1, 1, 10_000), (2, 8, 625)] {
+    for (brokers, per_broker, per_queue) in sweep::cases([(1, 1, 1000), (1, 1, 10_000), (2, 8, 625)]) {
         let cluster = Cluster::start(brokers, per_broker).await;
         let queues = cluster.queues("t").await;
         let tagged = |topic: &str, number| numbered(topic, number).with_tag(format!("t{}", number % 500));
@@ -163,6 +188,7 @@ async fn pages_are_read_ahead_and_printed_in_order() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn dead_letters_are_read_ahead_and_checked_together() {
     let mut costs = Costs::default();
     for (brokers, letters) in [(1, 1000), (2, 10_000)] {
@@ -183,6 +209,7 @@ async fn dead_letters_are_read_ahead_and_checked_together() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_recovery_commits_while_it_copies() {
     let mut costs = Costs::default();
     let cluster = Cluster::start(2, 1).await;
@@ -201,7 +228,7 @@ async fn a_recovery_commits_while_it_copies() {
 #[tokio::test]
 async fn the_topics_of_a_group_are_described_together() {
     let mut costs = Costs::default();
-    for (brokers, topics, limit) in [(1, 10, 20), (2, 100, 100)] {
+    for (brokers, topics, limit) in sweep::cases([(1, 10, 20), (2, 100, 100)]) {
         let cluster = Cluster::start(brokers, 1).await;
         let mut queues = Vec::new();
         for topic in (0..topics).map(|number| format!("t{number}")).chain(["%RETRY%g".to_owned()]) {
@@ -238,7 +265,7 @@ async fn a_key_with_many_matches_is_asked_for_twice() {
 #[tokio::test]
 async fn other_commands_take_few_round_trips_in_a_large_cluster() {
     let mut costs = Costs::default();
-    for (brokers, size) in [(1, 40), (4, 400)] {
+    for (brokers, size) in sweep::cases([(1, 40), (4, 400)]) {
         let cluster = Cluster::start(brokers, size).await;
         for number in 0..size {
             cluster.broker.create_topic(&format!("t{number}"), 1).unwrap();
@@ -289,6 +316,7 @@ async fn produce_json(queues: u32, lines: impl Iterator<Item = Value>) -> (Embed
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn json_lines_without_a_key_share_requests_are_spread_and_keep_their_order_in_one_queue() {
     // The second input has a key in nine of ten lines.
     for (lines, keyless_step, limit) in [(500, 1, 20), (1_000, 10, 30)] {
@@ -323,6 +351,7 @@ async fn restore(queues: u32, per_queue: u32) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_restore_of_one_queue_makes_large_requests() {
     assert!(restore(1, 10_000).await <= 20);
 }
@@ -335,3 +364,7 @@ async fn a_restore_of_eight_long_queues_makes_large_requests() {
 
 /// The limit on the requests of a command at one server.
 const MAX_IN_FLIGHT: usize = 8;
+/// The time after which `Offsets` takes a read for slow, and starts another beside it.
+const SLOW_READ: Duration = Duration::from_millis(250);
+/// The most calls of `Offsets` that a command makes at once.
+const MAX_CALLS: usize = 2;

@@ -32,6 +32,7 @@ fn saved(text: &str) -> [Vec<u8>; 6] {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn lines_are_sent_as_those_of_the_clean_file() {
     let long = "苹果🍎".repeat(2_000);
     for (option, text, bodies) in [
@@ -59,6 +60,7 @@ async fn a_line_end_does_not_count_towards_the_limit() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn damaged_or_doubtful_text_is_reported_unless_it_is_raw() {
     for (input, code, said) in [
         (&b"\xff\xfea\0\n\0b"[..], 1, "line 2: it has the byte order mark of UTF-16"),
@@ -79,6 +81,7 @@ async fn damaged_or_doubtful_text_is_reported_unless_it_is_raw() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_secret_key_signs_as_the_clean_one() {
     let (server, broker) = StubBroker::start(Some(AclSigner::new("me", "hu sh").unwrap())).await;
     broker.allowed.add_permits(100);

@@ -41,6 +41,7 @@ async fn stranded(broker: &EmbeddedBroker) -> Option<u64> {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_used_group_is_told_why_it_does_not_begin_at_the_earliest_message() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     for is_used in [false, true] {
@@ -70,6 +71,7 @@ async fn a_pull_by_default_fails_if_pop_retries_have_appeared_meanwhile() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_group_that_pulls_is_only_popped_on_request() {
     let broker = with_pop_retries().await;
     let ended = run(&broker, "consume -t t -g g --count 1 --ack none", 2).await;
@@ -97,6 +99,7 @@ async fn a_recovery_that_fails_halfway_continues_without_loss_or_duplicates() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_retries_of_a_group_whose_name_ends_with_the_topic_are_left_alone() {
     let broker = with_pop_retries().await;
     assert_eq!(stranded(&broker).await, Some(3));
@@ -105,6 +108,7 @@ async fn the_retries_of_a_group_whose_name_ends_with_the_topic_are_left_alone() 
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_is_incomplete_only_while_retries_of_its_own_group_wait() {
     let (source, target) = (with_pop_retries().await, with_pop_retries().await);
     let copy = format!("copy -t t -g g --to-namesrv {}", target.namesrv());
@@ -114,6 +118,7 @@ async fn a_copy_is_incomplete_only_while_retries_of_its_own_group_wait() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn in_a_retry_topic_that_both_groups_have_read_only_the_groups_own_retries_are_stranded() {
     let broker = EmbeddedBroker::builder().topic("t", 1).topic("other", 1).delay_levels([Duration::ZERO]);
     let broker = broker.start().await.unwrap();
@@ -137,6 +142,7 @@ async fn in_a_retry_topic_that_both_groups_have_read_only_the_groups_own_retries
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn retry_topics_that_cannot_be_queried_are_not_said_to_be_empty() {
     let broker = with_pop_retries().await;
     broker.set_faults(FaultSite::EveryBroker, ["code=202,answer=16:denied".parse().unwrap()]).unwrap();
@@ -148,6 +154,7 @@ async fn retry_topics_that_cannot_be_queried_are_not_said_to_be_empty() {
 
 /// The embedded broker cannot ask a member for its queues.
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_running_member_that_does_not_report_its_queues_gets_its_retries() {
     let broker = with_pop_retries().await;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
@@ -159,6 +166,7 @@ async fn a_running_member_that_does_not_report_its_queues_gets_its_retries() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_retry_topic_is_read_as_its_own_group_if_the_broker_allows_no_other() {
     let broker = with_pop_retries().await;
     for (line, count) in
@@ -180,6 +188,7 @@ async fn a_look_without_acks_never_pulls_as_the_group() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn without_a_mode_only_a_group_with_a_pop_retry_topic_of_its_own_is_popped() {
     let mut broker = EmbeddedBroker::builder();
     for topic in ["t", "shop%t", "%RETRY%used_t", "%RETRY%other_t", "%RETRY%shop%used_shop%t"] {

@@ -106,6 +106,7 @@ async fn a_name_server_that_is_down_is_no_problem_if_another_one_runs() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_commands_use_names_without_the_namespace() {
     let broker = EmbeddedBroker::start().await.unwrap();
     let namesrv = broker.namesrv();
@@ -136,6 +137,7 @@ async fn only_known_message_types_are_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_update_keeps_what_it_is_not_told_and_warns_of_closed_queues() {
     let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
     let run = async |line: &str| {

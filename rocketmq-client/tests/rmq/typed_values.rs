@@ -15,6 +15,7 @@ async fn offsets_at(broker: &EmbeddedBroker, zone: &str, time: &str) -> ProcessO
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_time_without_a_zone_is_local_and_its_instant_is_echoed() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let ten = "2026-12-01T02:00:00.000Z (2026-12-01 10:00:00 +08:00 local time)";
@@ -113,6 +114,7 @@ async fn a_rate_holds_for_all_workers_together_and_does_not_delay_the_end() {
 }
 
 #[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
 #[tokio::test]
 async fn an_interrupt_ends_the_wait_for_the_rate_and_the_run_is_incomplete() {
     for content in ["--count 2", "--file -"] {

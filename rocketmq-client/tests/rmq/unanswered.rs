@@ -40,6 +40,7 @@ async fn silence_is_no_empty_topic() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_write_only_broker_is_named() {
     let (_broker, topic) = cluster().await;
     for ended in consume_in_both_modes(&format!("{topic} --idle-timeout 1")).await {
@@ -57,6 +58,7 @@ async fn a_write_only_broker_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_lag_that_could_not_be_read_is_not_zero() {
     let (broker, topic) = cluster().await;
     broker.freeze(FaultSite::EveryBroker).unwrap();

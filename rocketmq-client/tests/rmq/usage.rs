@@ -74,6 +74,7 @@ async fn invalid_arguments_about_messages_give_code_2_and_the_reason() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn invalid_arguments_about_a_cluster_give_code_2_and_the_reason() {
     for (line, reason) in [
         ("offsets --topic t", "--namesrv"),

@@ -32,17 +32,25 @@ const EXACT: ExchangeSettings = ExchangeSettings {
 const BUFFERING: ExchangeSettings =
     ExchangeSettings { write_report: WriteReport::Offered, reports: ReportedBytes::Fewer, ..EXACT };
 
-#[tokio::test(start_paused = true)]
-async fn not_sent_is_true_for_a_cut_after_any_byte_of_the_requests() {
-    for encoding in [HeaderEncoding::Json, HeaderEncoding::Binary] {
-        let settings = ExchangeSettings { encoding, ..EXACT };
-        let (requests, _) = totals(settings).await;
-        for cut in Cut::NOTICED_BY_READS {
-            for accepted in 0..=requests {
-                exchange(settings, accepted, PeerResponse::Decoded, cut).await.check_exactly();
-            }
+async fn cut_after_each_byte_of_the_requests(encoding: HeaderEncoding) {
+    let settings = ExchangeSettings { encoding, ..EXACT };
+    let (requests, _) = totals(settings).await;
+    for cut in Cut::NOTICED_BY_READS {
+        for accepted in 0..=requests {
+            exchange(settings, accepted, PeerResponse::Decoded, cut).await.check_exactly();
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn not_sent_is_true_for_a_cut_after_any_byte_of_the_requests() {
+    cut_after_each_byte_of_the_requests(HeaderEncoding::Json).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
+async fn not_sent_is_true_for_a_cut_after_any_byte_of_binary_requests() {
+    cut_after_each_byte_of_the_requests(HeaderEncoding::Binary).await;
 }
 
 #[tokio::test(start_paused = true)]

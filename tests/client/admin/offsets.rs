@@ -13,6 +13,7 @@ use tracing::Level;
 
 use crate::support::{
     network::{MS, Network, Reply, answer},
+    sweep,
     values::SECOND,
 };
 
@@ -327,6 +328,7 @@ async fn an_incomplete_call_writes_one_line_that_names_five_queues_and_a_complet
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hundred_thousand_queues_of_a_frozen_broker_delay_no_other_queue() {
     let network = Network::default();
     network.name_server(
@@ -439,7 +441,7 @@ async fn a_commit_of_zero_in_tiered_storage_is_not_taken_for_none() {
 
 #[tokio::test(start_paused = true)]
 async fn searches_and_commits_take_one_round_trip_for_every_four_queues() {
-    for count in [100, 1000] {
+    for count in sweep::cases([100, 1000]) {
         let network = Network::default();
         network.name_server(LARGE_TOPIC);
         network.peer("a:1", distant_broker(Reply::Silence));

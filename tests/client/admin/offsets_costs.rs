@@ -9,6 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 /// A request needs its record in the transport, and its boxed future. A read that can take several requests
 /// has a box, too.
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_read_allocates_only_for_its_request_and_its_future() {
     // Only the allocations of this thread are counted.
     let other_threads = Runtime::new().unwrap();

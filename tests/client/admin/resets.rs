@@ -19,12 +19,14 @@ async fn the_check_ends_when_the_owner_has_followed_and_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_owner_that_stays_is_named_after_the_limit_and_a_silent_member_is_asked_once() {
     let (network, _) = cluster(2, |id, _| if id == "owner" { owner(9, "") } else { Reply::Silence });
     assert_eq!(check(&network).await, (vec!["other failed".to_owned(), "owner behind".to_owned()], 65));
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_that_has_caught_up_is_believed_if_it_reports_this_reset() {
     for (report, expected) in [("2,0", "owner followed"), ("2,900000", "owner behind"), ("x", "owner behind")]
     {

@@ -13,6 +13,7 @@ use crate::support::{
     network::{COMMIT, COMMITTED, Network, ONE_QUEUE, PULL, Reply, Scripted, answer},
     records::record,
     scripted_pulls::{builder, offsets, pull, receive},
+    sweep,
     values::{V4_9_0, number, queue},
 };
 
@@ -229,7 +230,7 @@ async fn a_start_that_may_not_apply_is_warned_of() {
 async fn a_guessed_zero_does_not_send_a_read_only_consumer_back() {
     const NO_OFFSET: &str = r#"{"consumeTimeSpanSet":[{"messageQueue":{"brokerName":"a","queueId":0,"topic":"orders"},
         "minTimeStamp":1799999999950,"delayTime":1800000000001}]}"#;
-    for later in [Reply::Body(Duration::from_millis(800), NO_OFFSET), Reply::Silence] {
+    for later in sweep::cases([Reply::Body(Duration::from_millis(800), NO_OFFSET), Reply::Silence]) {
         let began = Instant::now();
         let (network, _) = old_broker(V4_9_0, move |request| match request.code().0 {
             COMMITTED | 31 => Some(Reply::Offset(Duration::ZERO, 0)),

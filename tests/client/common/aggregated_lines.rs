@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use crate::support::{
     group_network::Cluster,
     network::{MS, Network, ONE_BROKER, answer, message},
+    sweep,
     values::{MINUTE, SECOND, count},
 };
 
@@ -81,7 +82,7 @@ fn names() -> impl Iterator<Item = String> {
 #[tokio::test(start_paused = true)]
 async fn sends_are_counted_by_response_code_and_remark() {
     let causes = [(14, "disk is full"), (16, "read-only"), (16, "wrong key"), (14, "no"), (13, "no")];
-    for seed in 0..3 {
+    for seed in sweep::cases(0..3) {
         let responses = mix(&causes, 200, seed);
         let lines = refused_sends(&responses).await;
         assert!(lines.len() <= 6 * causes.len(), "{lines:#?}");
@@ -129,6 +130,7 @@ async fn requests_of_the_transport_are_counted_by_operation_and_reason() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn handlers_are_counted_by_their_error_without_its_ids() {
     let causes = [" is out of stock", ": status 503", ": status 404", "不存在", "已取消"];
     let errors = mix(&causes, 200, 0);
@@ -143,6 +145,7 @@ async fn handlers_are_counted_by_their_error_without_its_ids() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn errors_beyond_the_limit_of_causes_are_not_attributed_to_the_last_one() {
     let lines = failed_handlers(names().collect()).await;
     let with = |text| logged(&lines, |line| line.fields["error"].contains(text));

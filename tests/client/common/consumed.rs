@@ -63,6 +63,7 @@ async fn check(broker: &EmbeddedBroker, client: &Client, consumer: impl MessageC
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_wait_covers_the_retries_of_a_group_and_leaves_out_what_it_filters() {
     let (broker, client) = start(RETRY_DELAY).await;
     let member = client.group_consumer("billing").subscribe("orders", fruit()).commit_interval(5 * SHORT);
@@ -94,6 +95,7 @@ async fn the_wait_follows_a_pull_consumer() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_wait_follows_pop_with_and_without_order() {
     for is_ordered in [false, true] {
         let (broker, client) = start(RETRY_DELAY).await;
@@ -116,6 +118,7 @@ async fn a_dead_letter_is_finished_also_in_a_namespace() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_wait_in_vain_says_where_the_message_is() {
     let (broker, client) = start(Duration::from_secs(3_600)).await;
     let reason = async || broker.wait_for_consumed("billing", "orders", SHORT).await.unwrap_err().to_string();

@@ -30,6 +30,7 @@ use crate::support::{
     },
     records::{ChangedTime, Popped, record},
     scripted_pops::receive,
+    sweep,
 };
 
 const TOPIC_CONFIG: i32 = 351;
@@ -163,7 +164,14 @@ where
 {
     let mut failures = 0;
     let (busy, forbidden) = (Then::Answers(2), Then::Answers(16));
-    for then in [Then::Works, Then::RefusesConnections, Then::DialHangs, busy, forbidden, Then::Shutdown] {
+    for then in sweep::cases([
+        Then::RefusesConnections,
+        Then::Works,
+        Then::DialHangs,
+        busy,
+        forbidden,
+        Then::Shutdown,
+    ]) {
         for chunks in 0.. {
             let server = Server { code, chunks, then, state: Arc::default() };
             seed_once();

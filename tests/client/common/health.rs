@@ -182,6 +182,7 @@ async fn a_slow_broker_gets_fewer_and_fewer_sends_and_two_slow_ones_are_used_in_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_freezes_repeatedly_delays_few_sends_and_is_never_excluded() {
     let network = Network::default();
     network.name_server(THREE_BROKERS);

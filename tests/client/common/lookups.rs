@@ -21,6 +21,7 @@ fn route_error(kind: &SendErrorKind) -> &RouteError {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_name_server_that_fails_does_not_hide_another() {
     for (first, expected) in [
         (None, Duration::ZERO),
@@ -50,6 +51,7 @@ async fn a_name_server_that_fails_does_not_hide_another() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_clients_of_several_name_servers_do_not_all_ask_the_first() {
     let network = Network::default();
     let servers = ["ns:1", "ns:2", "ns:3"].map(|address| network.always(address, ROUTED));

@@ -179,6 +179,7 @@ async fn a_request_at_a_name_server_that_is_removed_is_completed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_last_list_is_used_while_there_is_no_other() {
     let web = Web::with_list("ns:1");
     web.network.name_server(ONE_BROKER);

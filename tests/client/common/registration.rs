@@ -134,6 +134,7 @@ async fn a_group_is_unregistered_at_a_broker_that_is_no_longer_used() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn requests_never_unregister_the_group_of_their_producer() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
@@ -171,6 +172,7 @@ async fn unanswered(producer: &Producer, count: u32) -> Vec<u32> {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn replies_arrive_after_a_lost_connection_while_other_producers_and_consumers_come_and_go() {
     steady_clock();
     let broker = EmbeddedBroker::builder().topic("prices", 1).start().await.unwrap();

@@ -266,6 +266,7 @@ async fn process(consumer: &AnyConsumer, count: usize) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn large_messages_after_small_ones_arrive_in_a_pop_response_longer_than_a_frame() {
     let broker = Broker::new(vec![vec![10; 40]; 8]);
     let client = broker.client(2 * MS);
@@ -298,6 +299,7 @@ async fn receipts_do_not_wait_behind_a_backlog_of_large_messages() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn first_requests_for_large_messages_keep_the_limit_of_bytes() {
     let mut requested = Vec::new();
     for kind in [Kind::Group, Kind::Pull, Kind::Pop, Kind::OrderedPop] {
@@ -313,7 +315,7 @@ async fn first_requests_for_large_messages_keep_the_limit_of_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_queues_keep_no_room_from_a_queue_with_large_messages() {
-    for kind in [Kind::Group, Kind::Pull, Kind::OrderedPop] {
+    for kind in sweep::cases([Kind::Group, Kind::Pull, Kind::OrderedPop]) {
         let broker = Broker::new(vec![Vec::new(); 64]);
         broker.state().queues[63] = vec![LARGE; 2];
         let consumer = kind.consumer(&broker.client(2 * MS), "billing");

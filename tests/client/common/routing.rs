@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use crate::support::{
     network::{HEARTBEAT, MS, Network, ONE_BROKER, ROUTE, Reply, SEND, STORED, TWO_BROKERS, answer, message},
+    sweep,
     values::SECOND,
 };
 
@@ -139,7 +140,7 @@ async fn sends_to_one_queue_take_no_turn_of_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn name_servers_that_are_down_do_not_delay_sends_with_a_cached_route() {
-    for down in [Reply::Silence, Reply::Cut, answer(17, "no route"), answer(1, "broken")] {
+    for down in sweep::cases([Reply::Silence, Reply::Cut, answer(17, "no route"), answer(1, "broken")]) {
         let network = Network::default();
         let (_names, routes) = network.changing_name_server(ROUTED);
         network.always("a:1", STORED);

@@ -16,8 +16,9 @@ use rocketmq_transport::{
 };
 use tokio::{io::copy_bidirectional, task::JoinHandle, time::sleep};
 
-use crate::support::network::{
-    HEARTBEAT, MS, Network, ONE_BROKER, ROUTE, Reply, SEND, STORED, answer, message,
+use crate::support::{
+    network::{HEARTBEAT, MS, Network, ONE_BROKER, ROUTE, Reply, SEND, STORED, answer, message},
+    sweep,
 };
 
 /// The brokers a and b behind one proxy.
@@ -35,7 +36,7 @@ fn send(producer: &Producer, message: Message) -> JoinHandle<Result<SendReceipt,
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_restarts_behind_a_forwarded_port_fails_no_send_after_the_first() {
-    for duplicates in [Duplicates::Allow, Duplicates::Forbid] {
+    for duplicates in sweep::cases([Duplicates::Allow, Duplicates::Forbid]) {
         let network = Network::default();
         network.name_server(ONE_BROKER);
         let old = network.always("a:1", STORED);

@@ -31,6 +31,7 @@ fn pull_consumer(host: &Host) -> PullConsumer {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_commit_right_after_a_seek_stores_the_new_position() {
     for (position, is_paused) in FIRST.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let cluster = consumed();
@@ -86,7 +87,9 @@ async fn a_paused_queue_that_seeks_to_its_end_skips_no_later_message() {
     assert_eq!(ack_rest(&consumer).await, [10, 11]);
 }
 
-test_for!([group, pull]: the_shutdown_of_a_client_counts_the_queues_whose_final_commit_is_refused);
+test_for!([pull], long [group]:
+    the_shutdown_of_a_client_counts_the_queues_whose_final_commit_is_refused,
+);
 
 async fn the_shutdown_of_a_client_counts_the_queues_whose_final_commit_is_refused<C: Kind>() {
     for is_refused in [false, true] {

@@ -16,6 +16,7 @@ use crate::support::{
     group_brokers::{PullResponses, RUNNING_INFO},
     group_network::{Cluster, Fault, GROUP, Host, within},
     network::{MEMBERS, POP},
+    sweep,
     values::{MINUTE, SECOND, queue},
 };
 
@@ -125,7 +126,7 @@ async fn a_consumer_waits_exactly_if_another_member_provably_wants_what_it_would
         ("sql: a > 1", "TAG", "A", false),
         ("sql: a > 1", "SQL92", "a > 0", false),
     ];
-    for kind in KINDS {
+    for kind in sweep::cases(KINDS) {
         for (ours, language, theirs, is_conflict) in cases {
             let (log, cluster) = (LogSink::install(), cluster());
             let case = format!("{kind:?} with {ours} beside {theirs}");
@@ -145,6 +146,7 @@ async fn a_consumer_waits_exactly_if_another_member_provably_wants_what_it_would
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_waiting_consumer_is_ready_says_why_and_outlasts_a_reconnection_of_the_other_member() {
     for kind in KINDS {
         let cluster = cluster();
@@ -166,6 +168,7 @@ async fn a_waiting_consumer_is_ready_says_why_and_outlasts_a_reconnection_of_the
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pull_that_is_held_when_the_wait_begins_moves_no_offset() {
     for kind in [Kind::Group, Kind::Pull] {
         let cluster = cluster();
@@ -183,7 +186,7 @@ async fn a_pull_that_is_held_when_the_wait_begins_moves_no_offset() {
 
 #[tokio::test(start_paused = true)]
 async fn only_unordered_pop_waits_for_a_member_that_pulls_and_then_for_its_held_pulls() {
-    for kind in KINDS {
+    for kind in sweep::cases(KINDS) {
         let cluster = cluster();
         join(&cluster, "java", push_report("TAG", "*", "mqTable"));
         let (_, consumer) = running(&cluster, kind, "*");
@@ -197,6 +200,7 @@ async fn only_unordered_pop_waits_for_a_member_that_pulls_and_then_for_its_held_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn pop_notices_a_member_that_gets_its_queues_after_the_first_question_and_rewinds_again() {
     let cluster = cluster();
     let (host, consumer) = running(&cluster, Kind::Pop, "*");
@@ -250,6 +254,7 @@ async fn consumers_of_one_client_wait_unless_they_are_apart_read_only_closed_or_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_server_that_refuses_the_questions_delays_nothing_and_one_that_ignores_them_little() {
     let faults = [Fault::Refuse(16, "no permission"), Fault::Refuse(3, "not supported"), Fault::Lose];
     for (kind, fault) in KINDS.into_iter().flat_map(|kind| faults.map(|fault| (kind, fault))) {
@@ -266,6 +271,7 @@ async fn a_server_that_refuses_the_questions_delays_nothing_and_one_that_ignores
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn silent_members_are_asked_one_at_a_time_and_rarely_until_they_respond() {
     let cluster = cluster();
     (0..3).for_each(|number| join(&cluster, &format!("java-{number}"), popping("*")));
@@ -285,6 +291,7 @@ async fn silent_members_are_asked_one_at_a_time_and_rarely_until_they_respond() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_questions_of_an_idle_consumer_are_less_than_a_tenth_of_its_requests() {
     for (kind, is_refused) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
         let cluster = Cluster::with(1, 0);
@@ -305,6 +312,7 @@ async fn the_questions_of_an_idle_consumer_are_less_than_a_tenth_of_its_requests
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_that_cannot_wait_asks_nobody() {
     for kind in [Kind::Group, Kind::Pull, Kind::OrderedPop] {
         let cluster = cluster();

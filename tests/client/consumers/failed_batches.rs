@@ -24,6 +24,7 @@ use crate::{
         group_network::{Cluster, Order, record_of, started, within},
         network::MS,
         processed::Processed,
+        sweep,
         values::{SECOND, queue},
     },
 };
@@ -97,7 +98,9 @@ const FAILURES: [fn() -> HandlerError; 4] = [
 
 #[tokio::test(start_paused = true)]
 async fn only_bad_messages_become_dead_letters() {
-    for (failure, attempts) in FAILURES.into_iter().flat_map(|failure| [(failure, 1), (failure, 2)]) {
+    for (failure, attempts) in
+        sweep::cases(FAILURES.into_iter().flat_map(|failure| [(failure, 1), (failure, 2)]))
+    {
         for_each_consumer!(
             Cluster::with(4, 250),
             |builder| builder.max_attempts(attempts).retry_delays([SECOND]),
@@ -131,6 +134,7 @@ async fn a_series_of_bad_messages_takes_no_good_one_along() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn narrowing_keeps_the_order_of_a_queue() {
     for_each_consumer!(
         pulling Cluster::with(4, 250),
@@ -148,6 +152,7 @@ async fn narrowing_keeps_the_order_of_a_queue() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn named_failures_need_no_further_calls() {
     let name_bad_ones = |batch: &[usize]| {
         let bad = batch.iter().enumerate().filter(|(_, message)| BAD.contains(message));
@@ -172,6 +177,7 @@ async fn named_failures_need_no_further_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_index_outside_the_batch_acks_nothing() {
     for_each_consumer!(Cluster::with(4, 250), |builder| builder, |cluster, _, client, consumer| {
         let failure = || HandlerError::for_messages([(50, FAILURES[1]())]).unwrap_err();
@@ -235,7 +241,7 @@ async fn an_outage_is_no_burst_of_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_bad_message_at_the_head_of_an_ordered_batch_fails_alone() {
-    for order in [Order::ByQueue, Order::ByKey] {
+    for order in sweep::cases([Order::ByQueue, Order::ByKey]) {
         let (log, cluster, processed) = (LogSink::install(), Cluster::with(1, 8), Processed::default());
         let consumer = started(order.of(cluster.member()).max_attempts(10)).await;
         let attempts = processed.clone();
@@ -288,7 +294,7 @@ async fn assert_order_of_keys(max: usize, runs: &[(u8, usize)], bad: &[usize]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 64, ..sweep::random_cases(48) })]
 
     #[test]
     fn narrowing_writes_each_message_once_and_in_the_order_of_its_key(

@@ -109,6 +109,7 @@ async fn a_client_waits_for_the_message_of_a_pull_consumer_that_was_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_delivery_that_is_always_dropped_becomes_a_dead_letter_after_its_attempts() {
     for order in Order::ALL {
         let (cluster, mut attempts) = (Cluster::with(1, 1), Vec::new());

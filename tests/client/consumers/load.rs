@@ -279,6 +279,7 @@ async fn slow_handlers_get_one_line_with_the_number_that_is_needed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn one_message_that_keeps_failing_is_not_taken_for_failing_handlers() {
     for kind in KINDS {
         let service = Service::running(kind, Order::ByQueue, 1);
@@ -290,6 +291,7 @@ async fn one_message_that_keeps_failing_is_not_taken_for_failing_handlers() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_application_that_stops_receiving_is_the_cause() {
     for kind in sweep::cases(KINDS) {
         let service = Service::new(kind, Order::Concurrent, 1);
@@ -306,7 +308,7 @@ async fn an_application_that_stops_receiving_is_the_cause() {
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_behind_a_slow_link_is_the_fault_of_the_link() {
-    for kind in KINDS {
+    for kind in sweep::cases(KINDS) {
         let service = Service::running(kind, Order::Concurrent, 40);
         *lock(&service.script) = Script { per_second: 0, time: Duration::ZERO, ..HEALTHY };
         sleep(5 * SECOND).await;
@@ -358,6 +360,7 @@ async fn a_member_names_a_hook_until_it_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn both_members_name_a_hand_over_that_lasts() {
     let cluster = Cluster::with(2, 1);
     let builder = || cluster.member().ordered().start(QueuePosition::Earliest).handover_timeout(30 * SECOND);

@@ -57,6 +57,7 @@ async fn the_messages_of_a_quiet_topic_are_fetched_once() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn one_failed_search_does_not_make_later_messages_be_fetched_twice() {
     for (fault, most_reads) in [(Fault::RefuseOnce(2), 0), (Fault::LoseOneResponse, 3)] {
         let cluster = cluster(1, 0);
@@ -75,6 +76,7 @@ async fn one_failed_search_does_not_make_later_messages_be_fetched_twice() {
 
 /// A queue whose first messages have expired must not be mistaken for a recreated queue.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_old_queue_needs_no_request_beside_its_pulls() {
     let cluster = cluster(1, 9);
     cluster.brokers().queue(&queue(0)).first = 8;
@@ -153,6 +155,7 @@ async fn after_election(added: usize) -> Cluster {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_after_an_election_gets_only_the_messages_that_have_the_offsets_of_lost_ones() {
     for (is_member, added) in [(true, 0), (true, 3), (false, 0), (false, 3)] {
         let cluster = after_election(added).await;
@@ -165,6 +168,7 @@ async fn a_start_after_an_election_gets_only_the_messages_that_have_the_offsets_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_past_the_end_of_a_topic_that_was_created_again_gets_all_messages() {
     for committed in [201, 210, 300] {
         for_each_consumer!(cluster(1, 200), |builder| builder, |cluster, _, client, consumer| {
@@ -197,6 +201,7 @@ async fn the_store_host_of_a_delayed_message_or_a_transaction_does_not_prove_it_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn one_failed_request_for_the_time_of_the_boot_repeats_no_queue() {
     for fault in [Fault::RefuseOnce(2), Fault::LoseOneResponse] {
         let cluster = after_election(0).await;
@@ -211,6 +216,7 @@ async fn one_failed_request_for_the_time_of_the_boot_repeats_no_queue() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_boot_time_that_is_slow_to_arrive_repeats_no_queue() {
     for_each_consumer!(cluster(1, 200), |builder| builder, |cluster, host, client, consumer| {
         // The crash has lost the last five messages that the group had consumed.
@@ -248,7 +254,7 @@ async fn an_offset_past_the_end_skips_nothing_with_the_rights_of_java() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pop_consumer_whose_offset_is_past_the_end_skips_nothing_with_the_rights_of_java() {
-    for fault in OPTIONAL {
+    for fault in sweep::cases(OPTIONAL) {
         let log = LogSink::install();
         let cluster = after_election(3).await;
         let client = restricted(&cluster, fault).client().build().unwrap();
@@ -275,7 +281,7 @@ async fn a_pop_consumer_asks_a_busy_broker_for_the_end_of_a_queue_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_running_consumer_goes_back_after_a_crash_with_the_rights_of_java() {
-    for (fault, is_member) in OPTIONAL.into_iter().zip([true, false, true]) {
+    for (fault, is_member) in sweep::cases(OPTIONAL.into_iter().zip([true, false, true])) {
         let cluster = cluster(1, 20);
         let processed = Processed::by(&restricted(&cluster, fault), is_member, Duration::ZERO).await;
         sleep(10 * SECOND).await;
@@ -291,6 +297,7 @@ async fn a_running_consumer_goes_back_after_a_crash_with_the_rights_of_java() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
     let (log, cluster) = (LogSink::install(), cluster(1, 20));
     cluster.brokers().queue(&queue(0)).first = 1;
@@ -315,6 +322,7 @@ async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
 /// Without the `GET` permission, the start pulls the message before its offset, which takes eight seconds
 /// here.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_no_send() {
     for is_restricted in [false, true] {
         let cluster = cluster(1, 1);
@@ -354,6 +362,7 @@ fn lose_ten(cluster: &Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_refused_check_is_made_later_for_the_last_message_even_if_the_periodic_one_is_behind() {
     for is_member in [true, false] {
         let cluster = cluster(1, 10);
@@ -374,6 +383,7 @@ async fn a_refused_check_is_made_later_for_the_last_message_even_if_the_periodic
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_periodic_check_that_reaches_another_broker_hides_no_loss() {
     for is_member in [true, false] {
         let cluster = cluster(1, 10);

@@ -220,12 +220,14 @@ fn sweep(kind: Kind, select: fn(&[Command]) -> Vec<usize>) {
     assert!(runs > 0 && failures.is_empty(), "{}", failures.join("\n"));
 }
 
+/// Makes two tests for each kind of consumer. The attribute of a kind applies to the test of its start.
 macro_rules! sweeps {
-    ($($name:ident: $kind:expr,)+) => {$(
+    ($($(#[$start:meta])? $name:ident: $kind:expr,)+) => {$(
         mod $name {
             use super::*;
 
             #[test]
+            $(#[$start])?
             fn a_lost_offset_read_delays_a_start_only_briefly() {
                 sweep($kind, |requests| Vec::from_iter(requests.iter().position(|it| it.code().0 == COMMITTED)));
             }
@@ -240,14 +242,19 @@ macro_rules! sweeps {
 }
 
 sweeps! {
+    #[ignore = "long: tests/run has it"]
     group: Kind::Member(Order::Concurrent),
+    #[ignore = "long: tests/run has it"]
     ordered_group: Kind::Member(Order::ByQueue),
     pull: Kind::Pull,
+    #[ignore = "long: tests/run has it"]
     pop: Kind::Pop,
+    #[ignore = "long: tests/run has it"]
     ordered_pop: Kind::OrderedPop,
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hand_over_ends_although_its_commits_are_not_answered_in_time() {
     for fault in [Fault::LoseOneResponse, Fault::Lose, Fault::Delay(7 * SECOND)] {
         for order in Order::ALL {

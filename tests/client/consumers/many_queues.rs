@@ -63,7 +63,7 @@ async fn the_offset_reads_at_the_start_limit_a_short_backlog_in_many_distant_que
     assert!(round_trips[0] <= 44 && round_trips[1] <= 36, "{round_trips:?}");
 }
 
-test_for!([group, pull, pop]: a_long_poll_that_waits_for_admission_gets_a_warning);
+test_for!([pop], long [group, pull]: a_long_poll_that_waits_for_admission_gets_a_warning);
 
 async fn a_long_poll_that_waits_for_admission_gets_a_warning<C: Kind>() {
     for (limit, warns) in [(4, true), (16, false)] {
@@ -79,7 +79,7 @@ async fn a_long_poll_that_waits_for_admission_gets_a_warning<C: Kind>() {
     }
 }
 
-test_for!([group, pull]: the_last_commit_of_many_distant_queues_fits_into_a_shutdown);
+test_for!([], long [group, pull]: the_last_commit_of_many_distant_queues_fits_into_a_shutdown);
 
 async fn the_last_commit_of_many_distant_queues_fits_into_a_shutdown<C: Kind>() {
     for (queues, latency) in sweep::cases([(256, 100 * MS), (1_000, 25 * MS)]) {

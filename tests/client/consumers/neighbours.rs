@@ -113,6 +113,7 @@ async fn a_shutdown_does_not_wait_for_overtaken_messages_that_nobody_takes_and_c
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_spawned_run_ends_with_its_consumer_or_when_it_is_aborted() {
     for_each_consumer!(Cluster::with(2, 5), |builder| builder, |cluster, _, client, consumer| {
         let aborted = consumer.spawn(count(1), |_| taking(100 * SECOND));
@@ -128,6 +129,7 @@ async fn a_spawned_run_ends_with_its_consumer_or_when_it_is_aborted() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_shutdown_keeps_its_bound_behind_a_hot_key_and_counts_what_is_repeated() {
     let cluster = keyed(1_800, |offset| if offset % 2 == 0 { 0 } else { offset });
     cluster.brokers().responses = PullResponses::Filtered;
@@ -143,6 +145,7 @@ async fn a_shutdown_keeps_its_bound_behind_a_hot_key_and_counts_what_is_repeated
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hung_handler_holds_up_no_other_message() {
     for_each_consumer!(Cluster::with(1, 6_000), |builder| builder, |cluster, _, client, consumer| {
         let processed = Processed::default();
@@ -155,6 +158,7 @@ async fn a_hung_handler_holds_up_no_other_message() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_message_that_always_fails_holds_up_no_other_one_of_a_broadcasting_member() {
     let cluster = Cluster::with(1, 6_000);
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -167,6 +171,7 @@ async fn a_message_that_always_fails_holds_up_no_other_one_of_a_broadcasting_mem
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_stuck_key_holds_up_no_other_key_and_its_messages_follow_in_order() {
     // Two keys have many more messages than the buffer holds. One fails until 100 s, and one hangs until
     // 150 s.
@@ -222,6 +227,7 @@ async fn the_attempts_of_a_stuck_key_do_not_count_as_progress() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_span_that_is_set_holds_its_queue_and_says_so() {
     let (cluster, log) = (Cluster::with(1, 6_000), LogSink::install());
     let (consumer, processed) = (started(cluster.member().max_span(500)).await, Processed::default());
@@ -267,6 +273,7 @@ async fn a_batch_does_not_wait_for_messages_that_are_stored() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_batch_does_not_wait_while_other_queues_fill_the_buffer() {
     let _wall_clock = PausedWallClock::enter();
     let cluster = Cluster::with(16, 2_000);
@@ -276,6 +283,7 @@ async fn an_ordered_batch_does_not_wait_while_other_queues_fill_the_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_join_repeats_nothing_behind_a_hot_key() {
     let cluster = Cluster::with(2, 0);
     for (id, offset) in (0..2).flat_map(|id| (0..1_500).map(move |offset| (id, offset))) {
@@ -291,6 +299,7 @@ async fn a_join_repeats_nothing_behind_a_hot_key() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn short_pauses_keep_the_buffer() {
     for_each_consumer!(Cluster::with(4, 500), |builder| builder, |cluster, host, client, consumer| {
         let processed = Processed::default();

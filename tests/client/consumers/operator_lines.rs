@@ -62,6 +62,7 @@ async fn a_rollout_of_more_members_than_queues_warns_once_for_each_member() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_reset_that_a_commit_runs_into_is_no_failure() {
     for_each_consumer!(pulling Cluster::with(1, 5), |builder| builder, |cluster, _, client, consumer| {
         cluster.brokers().allows_skips = true;

@@ -266,6 +266,7 @@ async fn a_failed_batch_of_a_pop_consumer_is_repeated_in_order_before_later_mess
 
 /// All handlers fail for 8 s. A batch is eight times as large as the share of its queue.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn failed_batches_keep_only_the_shares_of_their_queues() {
     let _wall_clock = PausedWallClock::enter();
     for order in [Order::ByQueue, Order::ByKey] {
@@ -298,6 +299,7 @@ async fn failed_batches_keep_only_the_shares_of_their_queues() {
 
 /// The bad rows of each queue exceed its share of the buffer, so that the queues stop pulling.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn keys_behind_failed_batches_that_fill_the_buffer_are_still_processed() {
     let (cluster, processed) = (backlog(3, 200, 4_096), Processed::default());
     let consumer =

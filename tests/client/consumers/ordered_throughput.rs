@@ -67,6 +67,7 @@ async fn a_batch_that_waits_for_its_queue_does_not_keep_other_handlers_idle() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_default_buffer_holds_full_batches_for_many_queues() {
     let builder = client(48, 200).pull_consumer(GROUP, "orders").start(QueuePosition::Earliest);
     let consumer = builder.ordered().build().unwrap();
@@ -83,6 +84,7 @@ async fn a_backlog_in_256_queues_keeps_few_or_many_handlers_busy() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn slow_handlers_of_an_ordered_pop_consumer_get_full_batches() {
     let consumer = client(16, 400).pop_consumer(GROUP, "orders").ordered().build().unwrap();
     Writer { handlers: 4, batch_size: 32, work: SECOND / 2 }.assert_utilization(consumer, 16, 90).await;

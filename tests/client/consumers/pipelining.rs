@@ -64,6 +64,7 @@ async fn assert_pipelined<C: MessageConsumer>(per_response: usize, build: impl F
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn each_consumer_of_queues_reads_a_backlog_with_sixteen_pulls_in_flight() {
     for per_response in [32, 8] {
         for order in Order::ALL {
@@ -102,6 +103,7 @@ async fn a_static_topic_has_one_pull_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_slow_or_idle_consumer_makes_the_requests_of_one_without_pipelining() {
     let mut requests = Vec::new();
     for limit in [1, 16] {

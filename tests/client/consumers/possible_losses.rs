@@ -15,6 +15,7 @@ use crate::support::{
     group_network::{Cluster, Fault, GROUP, Order, ack_all, member, started},
     network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply},
     scripted_pulls::{broker, pull},
+    sweep,
     values::{MINUTE, SECOND, queue},
 };
 
@@ -23,7 +24,7 @@ fn values(log: &LogSink, event: &str, field: &str) -> Vec<String> {
     log.with_event(event).iter().map(|line| line.fields[field].trim_matches('"').to_owned()).collect()
 }
 
-test_for!([group, pull, pop]:
+test_for!([pop], long [group, pull]:
     each_removed_queue_is_logged_once,
     a_missing_broker_is_no_removal_unless_it_returns_with_fewer_queues,
 );
@@ -58,6 +59,7 @@ async fn a_missing_broker_is_no_removal_unless_it_returns_with_fewer_queues<C: K
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pull_consumer_with_chosen_queues_logs_the_removal_of_only_those() {
     let log = LogSink::install();
     let cluster = Cluster::with(4, 0);
@@ -71,7 +73,7 @@ async fn a_pull_consumer_with_chosen_queues_logs_the_removal_of_only_those() {
 
 #[tokio::test(start_paused = true)]
 async fn the_last_read_queue_of_a_broker_can_be_removed_but_a_lost_permission_removes_none() {
-    for (perm, queues, removed) in [(6, 0, 2), (2, 2, 0)] {
+    for (perm, queues, removed) in sweep::cases([(6, 0, 2), (2, 2, 0)]) {
         let log = LogSink::install();
         let network = Network::default();
         let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, ONE_BROKER));
@@ -101,6 +103,7 @@ fn after_expiry(version: Option<i16>, expired: usize, stored: usize) -> Cluster 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn expired_messages_are_counted_whether_or_not_the_broker_moves_its_first_offset() {
     for version in [None, Some(VERSION_4_9_7)] {
         // An old broker needs 13 responses for the last case. A backoff between them would end `ack_all`.
@@ -148,6 +151,7 @@ async fn a_shutdown_or_a_seek_amid_expired_messages_logs_those_passed_so_far() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_that_expired_before_a_start_or_a_seek_are_no_loss() {
     for (expired, stored) in [(10, 0), (10, 3), (5_000, 0), (5_000, 3)] {
         for position in [QueuePosition::Time(UNIX_EPOCH), QueuePosition::Earliest] {
@@ -172,6 +176,7 @@ async fn messages_that_expired_before_a_start_or_a_seek_are_no_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_falls_back_to_the_reported_first_offset_if_pulls_fail() {
     for fault in [Fault::Refuse(16, "no permission"), Fault::Refuse(2, "busy"), Fault::Lose] {
         let cluster = after_expiry(Some(VERSION_4_9_7), 10, 3);
@@ -188,7 +193,7 @@ async fn a_start_falls_back_to_the_reported_first_offset_if_pulls_fail() {
     }
 }
 
-test_for!([group, pull]: messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master);
+test_for!([pull], long [group]: messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master);
 
 async fn messages_that_have_expired_only_at_an_old_replica_are_read_from_the_master<C: Kind>() {
     for replica_first in [1_998, 2_000] {
@@ -201,7 +206,9 @@ async fn messages_that_have_expired_only_at_an_old_replica_are_read_from_the_mas
     }
 }
 
-test_for!([group, pull]: messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_master);
+test_for!([], long [group, pull]:
+    messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_master,
+);
 
 async fn messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_master<C: Kind>() {
     let cluster = after_expiry(Some(VERSION_4_9_7), 0, 20);
@@ -219,6 +226,7 @@ async fn messages_that_have_expired_only_at_an_old_replica_wait_for_a_missing_ma
 
 /// Version 5 has compacted topics, whose offsets have gaps even without a filter.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn gaps_from_a_filter_or_from_compaction_are_not_expired_messages() {
     for (version, filter) in [(Some(VERSION_4_9_7), "paid"), (None, "*")] {
         let cluster = after_expiry(version, 0, 10);
@@ -250,7 +258,7 @@ async fn a_report_of_expired_messages_that_does_not_advance_is_no_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn the_outdated_first_offset_of_an_old_broker_is_not_an_invalid_offset() {
-    for policy in [InvalidOffset::Fail, InvalidOffset::Latest] {
+    for policy in sweep::cases([InvalidOffset::Fail, InvalidOffset::Latest]) {
         let client = after_expiry(Some(VERSION_4_9_7), 1_000, 2).host().client().build().unwrap();
         let consumer = client.pull_consumer(GROUP, "orders").invalid_offset(policy).build().unwrap();
         consumer.seek([queue(0)], QueuePosition::Offset(0));
@@ -276,7 +284,7 @@ async fn a_search_by_time_passes_expired_messages_in_few_requests_and_without_a_
 
 #[tokio::test(start_paused = true)]
 async fn a_start_by_time_counts_only_the_stored_messages_that_it_skips_and_needs_few_pulls() {
-    for expired in [0, 1, 799, 800, 801, 1_600, 9_000] {
+    for expired in sweep::cases([0, 1, 799, 800, 801, 1_600, 9_000]) {
         for stored in [0, 1, 2, 3_000] {
             let cluster = after_expiry(Some(VERSION_4_9_7), expired, stored);
             cluster.brokers().queue(&queue(0)).committed = None;
@@ -298,6 +306,7 @@ async fn a_start_by_time_counts_only_the_stored_messages_that_it_skips_and_needs
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_group_whose_offsets_are_all_at_a_missing_broker_skips_its_backlog_only_at_latest_and_warns() {
     let log = LogSink::install();
     let client = || {

@@ -9,6 +9,7 @@ use crate::support::{
     group_brokers::{Capacity, body_of},
     group_network::{Cluster, Host, logged, member, started, within},
     network::{MS, PULL},
+    sweep,
     values::{MINUTE, SECOND, queue},
 };
 
@@ -19,6 +20,7 @@ fn proxied_host(cluster: &Cluster) -> Host {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn long_messages_cause_no_pulls_of_quiet_queues_at_a_proxy_that_drops_nothing() {
     let cluster = Cluster::with(128, 0);
     let host = proxied_host(&cluster);
@@ -37,6 +39,7 @@ async fn long_messages_cause_no_pulls_of_quiet_queues_at_a_proxy_that_drops_noth
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn long_messages_cross_a_slow_link_once_at_a_proxy_that_drops_nothing() {
     let (cluster, calls, log) = (backlog(4, 3, 3_000_000), Calls::default(), LogSink::install());
     let host = proxied_host(&cluster);
@@ -51,7 +54,7 @@ async fn long_messages_cross_a_slow_link_once_at_a_proxy_that_drops_nothing() {
 #[tokio::test(start_paused = true)]
 async fn the_backlog_of_one_group_does_not_stall_another_group_of_the_client() {
     // A single queue with one pull at a time loses no response itself.
-    for queues in [8, 1] {
+    for queues in sweep::cases([8, 1]) {
         let (cluster, calls) = (backlog(queues, 0, 0), Calls::default());
         let mails = MessageQueue::new("mails", "a", 0);
         cluster.fill(&mails, 0);
@@ -73,6 +76,7 @@ async fn the_backlog_of_one_group_does_not_stall_another_group_of_the_client() {
 
 /// Each probe overtakes the waiting pulls, although none of them is lost.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn hedged_pulls_do_not_overload_a_proxy_that_serves_few_pulls() {
     let (cluster, calls) = (backlog(16, 480, 10), Calls::default());
     cluster.brokers().backlogs.set_capacity("a", PULL, Capacity { per_second: 5, max_wait: None });

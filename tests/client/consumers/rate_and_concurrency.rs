@@ -55,6 +55,7 @@ impl Calls {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_rate_holds_after_a_quiet_period_and_can_be_changed_and_lifted() {
     async fn test(cluster: &Cluster, consumer: impl MessageConsumer) {
         let calls = Calls::of(&consumer, 64, MS);
@@ -91,6 +92,7 @@ async fn a_message_that_waits_for_the_rate_neither_times_out_nor_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_batch_has_at_most_the_messages_of_a_second_and_all_of_them_count() {
     async fn test(cluster: &Cluster, consumer: impl MessageConsumer) {
         cluster.fill(&queue(0), 500);

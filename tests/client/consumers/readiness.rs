@@ -38,9 +38,11 @@ fn run(consumer: &impl MessageConsumer) {
 test_for!([group, pull, pop]:
     a_consumer_is_ready_from_its_start_to_its_shutdown,
     a_consumer_without_a_route_is_starting,
+    a_consumer_that_never_started_is_closed_with_its_client,
+);
+test_for!([pop], long [group, pull]:
     a_consumer_is_ready_unless_all_of_its_brokers_fail,
     an_outage_before_the_first_status_does_not_undo_the_start,
-    a_consumer_that_never_started_is_closed_with_its_client,
     a_run_outlasts_a_change_of_the_password,
     a_lasting_refusal_ends_the_run_and_the_readiness,
 );
@@ -145,6 +147,7 @@ async fn a_lasting_refusal_ends_the_run_and_the_readiness<C: Kind>() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_that_has_only_read_its_retry_topic_reports_a_refused_filter_at_once() {
     const CHECK_FILTER: i32 = 46;
     let host = Cluster::with(1, 0).host();

@@ -13,6 +13,7 @@ use super::{
 use crate::support::{
     group_network::{Cluster, GROUP, logged, receive_all, started, within},
     network::COMMIT,
+    sweep,
     values::{SECOND, queue},
     wall_clock::PausedWallClock,
 };
@@ -35,6 +36,7 @@ async fn read_backlog(cluster: &Cluster, is_member: bool) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_new_replica_that_the_master_suggests_neither_slows_an_old_backlog_nor_skips_it() {
     let _wall_clock = PausedWallClock::enter();
     for (is_member, corrects_offsets) in [(true, false), (false, false), (true, true), (false, true)] {
@@ -53,7 +55,7 @@ async fn a_new_replica_that_the_master_suggests_neither_slows_an_old_backlog_nor
 
 #[tokio::test(start_paused = true)]
 async fn offsets_are_copied_to_a_replica_with_the_rights_of_java_and_not_past_its_end() {
-    for fault in OPTIONAL {
+    for fault in sweep::cases(OPTIONAL) {
         let cluster = with_replica(20);
         cluster.brokers().queue(&queue(0)).replica_end = Some(15);
         let _processed = Processed::by(&restricted(&cluster, fault), true, Duration::ZERO).await;
@@ -77,6 +79,7 @@ async fn the_offset_of_a_returning_master_does_not_undo_a_seek() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_replica_that_does_not_tell_its_end_gets_its_copies_and_one_warning() {
     let (log, cluster) = (LogSink::install(), with_replica(0));
     cluster.brokers().refuses_checks = true;
@@ -90,6 +93,7 @@ async fn a_replica_that_does_not_tell_its_end_gets_its_copies_and_one_warning() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn copies_that_are_refused_get_one_warning() {
     let (log, cluster) = (LogSink::install(), with_replica(20));
     cluster.brokers().broker_mut("a").is_master_down = true;
@@ -102,6 +106,7 @@ async fn copies_that_are_refused_get_one_warning() {
 
 /// The copied offset is the replica's end offset, which the consumer never committed at the master.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_copy_that_an_elected_replica_names_is_no_reset() {
     let (log, cluster) = (LogSink::install(), with_replica(20));
     cluster.brokers().queue(&queue(0)).replica_end = Some(15);
@@ -118,6 +123,7 @@ async fn a_copy_that_an_elected_replica_names_is_no_reset() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_offset_of_a_returning_master_repeats_no_message() {
     let (log, cluster) = (LogSink::install(), with_replica(20));
     cluster.brokers().queue(&queue(0)).committed = Some(10);

@@ -78,6 +78,7 @@ fn cluster(messages: usize) -> Cluster {
 /// The broker keeps the last commit from before the outage, during which the consumer attempts over a
 /// thousand more commits.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_restart_of_the_broker_is_no_reset_however_long_it_takes() {
     for (is_member, work, outage) in sweep::cases([(true, 100, 84), (false, 100, 84), (false, 1_500, 1_400)])
     {
@@ -114,6 +115,7 @@ async fn an_old_commit_that_the_broker_returns_to_is_no_reset_and_gets_a_warning
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
     for is_member in [true, false] {
         let cluster = cluster(60);
@@ -166,6 +168,7 @@ async fn a_reset_that_no_pull_of_a_running_consumer_is_told_gets_a_warning() {
 
 /// A Java member does not wait at a hand-over, and commits after the next owner has begun.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
     for (is_member, late) in [(true, 20), (true, 23), (false, 23)] {
         let (log, cluster) = (LogSink::install(), cluster(100));
@@ -207,6 +210,7 @@ async fn a_stored_offset_below_the_start_is_followed_for_one_hold_time() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_later_stored_offset_skips_nothing_and_gets_a_warning() {
     for is_member in [true, false] {
         let (log, cluster) = (LogSink::install(), cluster(100));
@@ -222,6 +226,7 @@ async fn a_later_stored_offset_skips_nothing_and_gets_a_warning() {
 /// Version 4 sends a reset to the members, and the operator's tool also commits it. A member can see either
 /// of them first.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
     for is_stored_first in [true, false] {
         let cluster = cluster(90);
@@ -296,7 +301,7 @@ async fn a_reset_for_which_the_broker_ignores_the_last_commit_is_left_to_the_nex
 
 #[tokio::test(start_paused = true)]
 async fn the_offset_of_a_failed_commit_is_unexpected_only_if_the_broker_has_refused_that_commit() {
-    for (fault, warns) in [(Fault::Refuse(16, "forbidden"), true), (Fault::Lose, false)] {
+    for (fault, warns) in sweep::cases([(Fault::Refuse(16, "forbidden"), true), (Fault::Lose, false)]) {
         let log = LogSink::install();
         let (cluster, host, consumer) = with_one_ack().await;
         host.fail(COMMIT, fault);
@@ -314,6 +319,7 @@ async fn the_offset_of_a_failed_commit_is_unexpected_only_if_the_broker_has_refu
 /// The broker loses its last commits and its locks. A Java member is back first, begins at the saved offset,
 /// and commits.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_commit_of_another_member_after_a_crash_of_the_broker_is_no_reset() {
     let cluster = cluster(600);
     let processed = Processed::by(&cluster.host(), true, 200 * MS).await;

@@ -11,6 +11,7 @@ use crate::support::{
     group_brokers::BROKER_CONFIG,
     group_network::{Cluster, Fault, GROUP, Host, NAME_SERVER, logged, member, record_of},
     network::{MS, ROUTE},
+    sweep,
     values::{MINUTE, SECOND, queue},
 };
 
@@ -64,6 +65,7 @@ async fn stop_all_servers(host: &Host) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn another_broker_at_the_old_address_delivers_nothing_and_gets_no_commit() {
     // A paused queue makes no pulls, so its commit is the first request to reach the other broker.
     for (is_member, is_paused) in [(true, false), (true, true), (false, false), (false, true)] {
@@ -92,6 +94,7 @@ async fn another_broker_at_the_old_address_delivers_nothing_and_gets_no_commit()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_returns_at_its_address_needs_no_name_server() {
     for is_member in [true, false] {
         let cluster = cluster();
@@ -107,6 +110,7 @@ async fn a_broker_that_returns_at_its_address_needs_no_name_server() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_has_lost_messages_is_read_once_a_name_server_confirms_its_address() {
     let cluster = Cluster::with(1, 20);
     let host = cluster.host();
@@ -143,6 +147,7 @@ async fn assert_nothing_is_skipped(cluster: &Cluster, host: &Host, consumer: &An
 /// The name server keeps listing the dead broker. The route that the consumer has looked up during the
 /// outage is still recent when the other broker starts.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_name_server_that_lists_two_brokers_at_one_address_confirms_neither() {
     for (is_member, outage) in [(true, 10_000), (true, 11_300), (false, 12_600), (false, 14_000)] {
         let cluster = cluster();
@@ -159,6 +164,7 @@ async fn a_name_server_that_lists_two_brokers_at_one_address_confirms_neither() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_that_has_read_nothing_waits_for_a_name_server() {
     for is_member in [true, false] {
         let cluster = Cluster::with(2, 100);
@@ -172,6 +178,7 @@ async fn a_consumer_that_has_read_nothing_waits_for_a_name_server() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_first_message_needs_no_name_server_while_the_connection_lasts() {
     for is_member in [true, false] {
         let cluster = Cluster::with(1, 0);
@@ -188,7 +195,7 @@ async fn the_first_message_needs_no_name_server_while_the_connection_lasts() {
 /// The model has no server for several brokers, so broker a serves the queue of b as well.
 #[tokio::test(start_paused = true)]
 async fn brokers_that_share_the_address_of_a_proxy_or_a_translation_are_not_stalled() {
-    for is_proxied in [true, false] {
+    for is_proxied in sweep::cases([true, false]) {
         let cluster = Cluster::with(1, 0);
         cluster.fill(&queue_of_b(0), 0);
         cluster.brokers().allows_skips = true;
@@ -220,6 +227,7 @@ fn cluster_with_stale_name() -> Cluster {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_stale_name_at_its_address_does_not_stall_a_broker() {
     for is_member in [true, false] {
         let cluster = cluster_with_stale_name();
@@ -236,6 +244,7 @@ async fn a_stale_name_at_its_address_does_not_stall_a_broker() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_stale_name_does_not_stall_a_broker_that_no_longer_has_the_last_message() {
     let cluster = cluster_with_stale_name();
     let host = cluster.distant_host();
@@ -251,6 +260,7 @@ async fn a_stale_name_does_not_stall_a_broker_that_no_longer_has_the_last_messag
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_withholds_its_name_is_read_once_it_tells_it_or_the_stale_name_is_gone() {
     for (fault, is_granted) in [(Fault::Refuse(16, "no permission"), true), (Fault::Lose, false)] {
         let cluster = cluster_with_stale_name();
@@ -268,6 +278,7 @@ async fn a_broker_that_withholds_its_name_is_read_once_it_tells_it_or_the_stale_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hand_over_needs_no_name_server() {
     let cluster = Cluster::with(1, 0);
     cluster.fill(&queue_of_b(0), 0);
@@ -295,6 +306,7 @@ async fn a_broker_of_the_same_name_in_another_cluster_is_not_read() {
 
 /// The model plays the other cluster's broker with the same name, cluster name and address.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_with_both_names_of_ours_is_not_read_if_it_lacks_our_message_or_has_no_route() {
     for (is_member, read_before, is_name_server_up) in
         [(true, 20, true), (false, 20, true), (true, 20, false), (true, 0, true), (false, 0, true)]

@@ -137,6 +137,7 @@ fn acks_in_the_background_that_end_with_their_runtime_get_one_warning() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_consumer_goes_on_without_duplicates_when_the_runtime_of_its_client_ends() {
     for kind in 0..3 {
         let (first, second) = (runtime(), runtime());

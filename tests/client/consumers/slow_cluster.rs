@@ -150,6 +150,7 @@ async fn assert_one_copy_each<C: MessageConsumer>(build: fn(&Client) -> C) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_stores_one_copy_of_a_failed_message_at_slow_brokers() {
     assert_one_copy_each(|client| member(client).build().unwrap()).await;
 }
@@ -180,12 +181,14 @@ async fn assert_new_group_starts<C: MessageConsumer>(build: fn(&Client) -> C) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_member_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| member(client).build().unwrap()).await;
     assert_new_group_starts(|client| member(client).start(QueuePosition::Latest).build().unwrap()).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_pull_consumer_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| client.pull_consumer(GROUP, "orders").build().unwrap()).await;
     assert_new_group_starts(|client| {
@@ -195,6 +198,7 @@ async fn the_pull_consumer_of_a_new_group_starts_at_a_slow_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_pop_consumer_of_a_new_group_starts_at_a_slow_cluster() {
     assert_new_group_starts(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
     assert_new_group_starts(|client| {
@@ -218,6 +222,7 @@ async fn assert_start_fails<C: MessageConsumer>(build: fn(&Client) -> C) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_still_fails_in_time_if_one_broker_is_silent_or_has_no_address() {
     assert_start_fails(|client| member(client).build().unwrap()).await;
     assert_start_fails(|client| client.pull_consumer(GROUP, "orders").build().unwrap()).await;
@@ -225,6 +230,7 @@ async fn a_start_still_fails_in_time_if_one_broker_is_silent_or_has_no_address()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_join_at_a_slow_cluster_causes_no_duplicate_no_new_connection_and_no_warning() {
     let _wall_clock = PausedWallClock::enter();
     for (queues, round_trip) in sweep::cases([(8, 2_500 * MS), (32, 4 * SECOND), (256, SECOND)]) {
@@ -277,6 +283,7 @@ async fn an_extension_does_not_wait_behind_copies() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_is_read_although_its_slow_pulls_retire_each_connection() {
     let _clock = PausedWallClock::enter();
     let cluster = Cluster::with(8, 0);

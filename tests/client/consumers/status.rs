@@ -17,6 +17,7 @@ use crate::support::{
     records::Popped,
     scripted_pops::no_message,
     scripted_pulls::pull,
+    sweep,
     values::SECOND,
 };
 
@@ -96,6 +97,7 @@ fn warnings(log: &LogSink, text: &str) -> usize {
 const FOUND: Reply = Reply::Body(Duration::ZERO, TWO_BROKERS);
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_refuses_for_a_while_gets_one_warning_and_ends_no_consumer() {
     for (code, remark) in [
         (16, "the topic[orders] pulling message is forbidden"),
@@ -128,7 +130,7 @@ async fn a_broker_that_refuses_for_a_while_gets_one_warning_and_ends_no_consumer
 
 #[tokio::test(start_paused = true)]
 async fn a_name_server_that_fails_at_the_start_gets_a_warning_and_ends_no_consumer() {
-    for reply in [None, Some(answer(2, "busy")), Some(Reply::Silence), Some(Reply::Cut)] {
+    for reply in sweep::cases([None, Some(answer(2, "busy")), Some(Reply::Silence), Some(Reply::Cut)]) {
         for mode in MODES {
             let (log, network) = (LogSink::install(), two_empty_brokers());
             failing(&network, "a:1", Reply::Silence, 0);
@@ -161,6 +163,7 @@ async fn run_outlives_a_busy_name_server_and_status_one() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_name_server_that_falls_silent_or_forgets_the_topic_is_reported() {
     for reply in [Reply::Silence, answer(17, "no route")] {
         for mode in MODES {
@@ -180,7 +183,7 @@ async fn a_name_server_that_falls_silent_or_forgets_the_topic_is_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_broker_differs_from_an_empty_one() {
-    for mode in MODES {
+    for mode in sweep::cases(MODES) {
         let network = two_empty_brokers();
         network.always("b:1", Reply::Silence);
         let (consumer, began) = (mode(&network.client()), Instant::now());
@@ -216,6 +219,7 @@ async fn a_broker_that_is_write_only_from_the_start_is_reported_and_read_once_it
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_has_left_the_route_is_reported_for_a_minute() {
     for mode in MODES {
         let network = two_empty_brokers();
@@ -295,6 +299,7 @@ async fn a_message_sent_after_the_start_is_received_and_a_second_start_skips_non
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_that_waits_for_its_topic_gets_the_message_that_creates_it() {
     steady_clock();
     let broker = EmbeddedBroker::start().await.unwrap();

@@ -9,6 +9,7 @@ use crate::support::{
     group_brokers::MAX_OFFSET,
     group_network::{Cluster, Fault, GROUP, member},
     network::{self, COMMITTED, SEND},
+    sweep,
     values::{MINUTE, SECOND},
 };
 
@@ -72,6 +73,7 @@ fn warned(consumers: usize, messages: &str) -> (usize, Vec<String>) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn one_consumer_moves_the_retries_and_those_without_a_retry_topic_warn_once() {
     for (topic, by_member, by_pop) in [(OF_MEMBERS, 0, 3), (OF_POP, 3, 0), ("%RETRY%billing+orders", 3, 0)] {
         for (build, expected) in [
@@ -86,6 +88,7 @@ async fn one_consumer_moves_the_retries_and_those_without_a_retry_topic_warn_onc
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_warns_only_if_it_may_not_move_the_retries() {
     let refused = |code| Some((code, Fault::Refuse(16, "User:alice has no permission")));
     assert_eq!(outcome(&cluster_with(OF_POP, Some(10)), MEMBER, None).await, moved(0));
@@ -95,6 +98,7 @@ async fn a_consumer_warns_only_if_it_may_not_move_the_retries() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn nothing_is_moved_from_a_retry_topic_that_two_pop_groups_have_used() {
     // These brokers report a queue's offset for every group, so also for `a` on `b_orders`.
     let cluster = cluster_with("%RETRY%a_b_orders", Some(7));
@@ -105,6 +109,7 @@ async fn nothing_is_moved_from_a_retry_topic_that_two_pop_groups_have_used() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn pop_moves_no_retry_of_a_topic_that_it_does_not_receive() {
     let cluster = cluster_with(OF_MEMBERS, Some(7));
     cluster.brokers().log[7].origin = "refunds".into();
@@ -122,12 +127,13 @@ async fn pop_moves_no_retry_that_its_filter_may_reject() {
             AnyConsumer::Pop(client.pop_consumer(GROUP, "orders").filter(filter).build().unwrap())
         },
     ];
-    for build in builds {
+    for build in sweep::cases(builds) {
         assert_eq!(outcome(&cluster_with(OF_MEMBERS, Some(7)), build, None).await, warned(1, "3"));
     }
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pop_consumer_that_the_broker_refuses_moves_nothing() {
     let cluster = cluster_with(OF_MEMBERS, Some(7));
     let host = cluster.host();
@@ -139,6 +145,7 @@ async fn a_pop_consumer_that_the_broker_refuses_moves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn nothing_is_moved_while_the_other_kind_runs() {
     let cluster = cluster_with(OF_MEMBERS, Some(7));
     cluster.brokers().other_members.push("10.0.0.9@java".into());
@@ -157,6 +164,7 @@ async fn nothing_is_moved_while_the_other_kind_runs() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_retry_that_arrives_after_hours_is_moved_too() {
     let cluster = cluster_with(OF_POP, Some(10));
     let consumer = MEMBER(&cluster.host().client().build().unwrap());
@@ -180,6 +188,7 @@ async fn retries_that_wait_through_a_long_deployment_are_moved_soon_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn checks_become_rare_if_no_retries_wait_or_the_consumer_may_not_move_them() {
     for (committed, build) in [(Some(10), MEMBER), (None, MEMBER), (Some(7), PULL)] {
         let cluster = cluster_with(OF_POP, committed);

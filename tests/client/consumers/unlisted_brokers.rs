@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use crate::support::{
     group_network::{Cluster, Fault, GROUP, Host, Order, ack_all, owned, started, within},
     network::COMMIT,
+    sweep,
     values::{HOUR, SECOND},
 };
 
@@ -37,7 +38,7 @@ async fn pull_consumer_without_route(cluster: &Cluster, host: &Host) -> AnyConsu
 
 #[tokio::test(start_paused = true)]
 async fn a_member_commits_and_unlocks_a_queue_that_has_left_the_route() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let cluster = two_brokers();
         let member = started(order.of(cluster.member()).commit_interval(HOUR)).await;
         sleep(SECOND).await;

@@ -23,6 +23,7 @@ use crate::support::{
     failed_messages::delay_levels,
     group_network::{Cluster, GROUP, Order, member, receive, record_of, started, within},
     network::{MS, lock},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -78,20 +79,27 @@ kind!(GroupConsumer, |client| member(client).start(QueuePosition::Earliest));
 kind!(PullConsumer, |client| client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest));
 kind!(PopConsumer, |client| client.pop_consumer(GROUP, "orders").start(StartPosition::Earliest));
 
-/// Generates a paused-time test from each generic function, for each of the named consumers.
+/// Generates a paused-time test from each generic function, for each of the named consumers. The tests for
+/// the consumers after `long` are left to `tests/run`.
 macro_rules! test_for {
     ($kinds:tt: $($test:ident),+ $(,)?) => {
-        $($crate::consumers::vocabulary::test_for!(@module $test $kinds);)+
+        $($crate::consumers::vocabulary::test_for!(@module $test $kinds []);)+
     };
-    (@module $test:ident [$($kind:ident),+]) => {
+    ($kinds:tt, long $long:tt: $($test:ident),+ $(,)?) => {
+        $($crate::consumers::vocabulary::test_for!(@module $test $kinds $long);)+
+    };
+    (@module $test:ident [$($kind:ident),*] [$($long:ident),*]) => {
         mod $test {
-            $(
-                #[tokio::test(start_paused = true)]
-                async fn $kind() {
-                    let test = Box::pin(super::$test::<$crate::consumers::vocabulary::test_for!(@type $kind)>());
-                    tokio::time::timeout(std::time::Duration::from_secs(3_600), test).await.unwrap();
-                }
-            )+
+            $($crate::consumers::vocabulary::test_for!(@test $test $kind);)*
+            $($crate::consumers::vocabulary::test_for!(@test $test $long #[ignore = "long: tests/run has it"]);)*
+        }
+    };
+    (@test $test:ident $kind:ident $(#[$attribute:meta])?) => {
+        #[tokio::test(start_paused = true)]
+        $(#[$attribute])?
+        async fn $kind() {
+            let test = Box::pin(super::$test::<$crate::consumers::vocabulary::test_for!(@type $kind)>());
+            tokio::time::timeout(std::time::Duration::from_secs(3_600), test).await.unwrap();
         }
     };
     (@type group) => { rocketmq_client::GroupConsumer };
@@ -141,17 +149,19 @@ fn attempts(seen: &Seen<(u32, Instant)>) -> Vec<u32> {
 
 test_for!([group, pull, pop]:
     run_processes_each_message_once_within_its_concurrency,
-    the_stream_has_each_message_and_ends_at_the_close,
     a_batch_has_what_is_buffered_and_does_not_wait,
-    a_pause_delivers_nothing_and_loses_nothing,
     a_pause_before_the_start_holds_back_run,
+    a_message_whose_handler_panics_comes_again_after_the_retry_delay,
+    many_unreadable_messages_share_a_line_and_each_is_reported,
+    a_handler_that_only_keeps_its_first_waker_is_woken,
+);
+test_for!([pull, pop], long [group]:
+    the_stream_has_each_message_and_ends_at_the_close,
+    a_pause_delivers_nothing_and_loses_nothing,
     a_handler_that_hangs_fails_at_the_process_timeout,
     a_failed_settle_repeats_the_message_until_its_last_attempt,
     a_handler_can_choose_a_dead_letter,
-    a_message_whose_handler_panics_comes_again_after_the_retry_delay,
-    many_unreadable_messages_share_a_line_and_each_is_reported,
     a_dropped_run_loses_no_message,
-    a_handler_that_only_keeps_its_first_waker_is_woken,
     any_other_handler_among_quick_ones_has_its_outcome,
     a_client_waits_for_a_batch_that_the_application_holds,
 );
@@ -362,6 +372,7 @@ async fn the_retry_delays_follow_each_other_and_the_last_one_repeats<C: Kind>() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_member_waits_for_its_retry_delays_in_place() {
     let settings = Settings { is_ordered: true, ..Settings::default() };
     assert_eq!(seconds_between_attempts::<GroupConsumer>(settings).await, [2, 7, 7]);
@@ -409,7 +420,7 @@ async fn a_released_delivery_comes_again_at_once_in_the_same_attempt() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_message_of_a_pull_consumer_is_overtaken_unless_it_is_ordered() {
-    for (is_ordered, expected) in [(false, [1, 1, 1, 2]), (true, [1, 2, 1, 1])] {
+    for (is_ordered, expected) in sweep::cases([(false, [1, 1, 1, 2]), (true, [1, 2, 1, 1])]) {
         let cluster = Cluster::with(1, 3);
         let consumer = PullConsumer::at(&cluster, Settings { is_ordered, ..Settings::default() });
         let (_running, seen) = run(&consumer, |message| {

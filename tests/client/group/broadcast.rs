@@ -173,6 +173,7 @@ async fn a_failed_message_is_repeated_in_place_and_after_a_restart_until_it_is_g
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_file_that_cannot_be_read_is_named_and_stays_untouched() {
     let setup = Setup::new().await;
     started(setup.member("file")).await.shutdown(PATIENCE).await;
@@ -245,6 +246,7 @@ async fn a_place_that_cannot_be_written_is_an_error_that_names_the_step() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
     let setup = Setup::new().await;
     setup.send(0..2).await;
@@ -271,6 +273,7 @@ async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn only_new_offsets_are_written_and_a_failed_write_is_logged_once() {
     let (setup, log) = (Setup::new().await, LogSink::install());
     let warnings = || {

@@ -8,6 +8,7 @@ use tokio::{runtime::Builder, time::sleep};
 use crate::support::{
     group_network::{Cluster, Order, ack_all, owned, receive, receive_all, record_of, started},
     network::{MS, PULL},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -45,7 +46,7 @@ async fn all_topics_share_one_limit_in_messages() {
 
 #[tokio::test(start_paused = true)]
 async fn the_limit_in_bytes_is_exceeded_by_one_response_of_each_queue_at_most() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let cluster = two_topics();
         set_body_len(&cluster, 100);
         let builder = order.of(cluster.member()).subscribe("refunds", MessageFilter::All);
@@ -58,7 +59,7 @@ async fn the_limit_in_bytes_is_exceeded_by_one_response_of_each_queue_at_most() 
 
 #[tokio::test(start_paused = true)]
 async fn an_unfinished_message_holds_the_offset_and_bounds_the_span() {
-    for order in [Order::Concurrent, Order::ByKey] {
+    for order in sweep::cases([Order::Concurrent, Order::ByKey]) {
         let cluster = Cluster::with(1, 300);
         let consumer = started(order.of(cluster.member()).max_span(100)).await;
         receive(&consumer).await.ack();
@@ -74,7 +75,7 @@ async fn an_unfinished_message_holds_the_offset_and_bounds_the_span() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stuck_key_holds_back_only_its_own_messages() {
-    for has_function in [false, true] {
+    for has_function in sweep::cases([false, true]) {
         let cluster = Cluster::with(1, 0);
         (0..9).for_each(|index| {
             _ = cluster.brokers().send(&queue(0), if has_function { 0 } else { index % 3 })
@@ -94,6 +95,7 @@ async fn a_stuck_key_holds_back_only_its_own_messages() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_stuck_queue_starves_no_other_however_large_its_messages_are() {
     for body_len in [10, 1_000, 20_000] {
         let cluster = Cluster::with(2, 0);
@@ -110,6 +112,7 @@ async fn a_stuck_queue_starves_no_other_however_large_its_messages_are() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_stuck_queue_that_had_the_whole_buffer_starves_none_that_is_taken_later() {
     let cluster = Cluster::with(2, 0);
     cluster.fill(&queue(1), 100);
@@ -126,6 +129,7 @@ async fn a_stuck_queue_that_had_the_whole_buffer_starves_none_that_is_taken_late
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_paused_queue_starves_no_other_and_continues_where_it_was() {
     for order in Order::ALL {
         let cluster = Cluster::with(2, 0);
@@ -192,6 +196,7 @@ async fn cancelled_calls_lose_no_message_and_no_wake_up() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn idle_queues_free_the_memory_that_their_backlogs_have_needed() {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     let _context = runtime.enter();

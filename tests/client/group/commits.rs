@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::support::{
     group_network::{Cluster, Fault, Host, ack_all, owned, receive, receive_all, run, started, within},
     network::{COMMIT, MS, SEND},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -184,7 +185,7 @@ async fn a_reset_that_is_pushed_and_also_stored_is_followed_once() {
 /// The broker stores the offset from before the reset, which the member must not take for another reset.
 #[tokio::test(start_paused = true)]
 async fn a_commit_that_a_reset_has_overtaken_does_not_undo_it() {
-    for is_pushed in [false, true] {
+    for is_pushed in sweep::cases([false, true]) {
         let cluster = Cluster::with(1, 3);
         cluster.brokers().allows_skips = true;
         let host = cluster.host();

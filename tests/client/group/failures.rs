@@ -14,10 +14,12 @@ use crate::support::{
     group_brokers::{SEND_BACK, retry_queue},
     group_network::{Cluster, Fault, GROUP, Order, ack_all, logged, receive, record_of, run, started},
     network::{MS, PULL, SEND, lock},
+    sweep,
     values::{SECOND, queue},
 };
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_handler_that_fails_hangs_or_panics_is_logged_and_its_message_repeated() {
     for order in Order::ALL {
         let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
@@ -44,7 +46,7 @@ async fn a_handler_that_fails_hangs_or_panics_is_logged_and_its_message_repeated
 
 #[tokio::test(start_paused = true)]
 async fn the_last_attempt_or_the_choice_of_the_handler_makes_a_dead_letter() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let cluster = Cluster::with(1, 2);
         let consumer = started(order.of(cluster.member()).max_attempts(3)).await;
         run(&consumer, |message| async move {
@@ -78,9 +80,10 @@ async fn a_chosen_delay_is_a_level_of_the_broker_or_a_pause_in_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_that_is_not_sent_back_holds_its_offset_and_is_repeated_in_place() {
-    for (fault, certainty) in
-        [(Fault::Refuse(16, "forbidden"), Certainty::Refused), (Fault::Lose, Certainty::Unknown)]
-    {
+    for (fault, certainty) in sweep::cases([
+        (Fault::Refuse(16, "forbidden"), Certainty::Refused),
+        (Fault::Lose, Certainty::Unknown),
+    ]) {
         let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
         let host = cluster.host();
         host.fail(SEND, fault);
@@ -124,7 +127,7 @@ async fn a_cancelled_retry_or_run_loses_no_message() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_message_fails_until_it_is_a_dead_letter_and_deleted_ones_are_counted() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let (cluster, reported) = (Cluster::with(1, 5), Arc::new(Mutex::new(Vec::new())));
         // Flags the plain body as compressed.
         cluster.brokers().log[3].sys_flag = 1;
@@ -147,6 +150,7 @@ async fn an_unreadable_message_fails_until_it_is_a_dead_letter_and_deleted_ones_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn no_ordered_batch_passes_an_unreadable_message() {
     let cluster = Cluster::with(1, 5);
     cluster.brokers().log[2].sys_flag = 1;
@@ -216,7 +220,9 @@ async fn a_refusal_is_an_error_only_until_messages_arrive_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reset_moves_the_owner_and_earlier_results_do_not_count() {
-    for (order, is_announced) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
+    for (order, is_announced) in
+        sweep::cases(Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]))
+    {
         for offset in [1, 8] {
             let cluster = Cluster::with(1, 10);
             let consumer = started(order.of(cluster.member())).await;

@@ -66,6 +66,7 @@ async fn the_bound_of_a_shutdown_stops_the_handlers_of_queues_that_were_released
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_queue_that_comes_back_ends_its_hand_over() {
     for order in Order::ALL {
         let cluster = Cluster::with(4, 3);

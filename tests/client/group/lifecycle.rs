@@ -20,6 +20,7 @@ use crate::support::{
         ANY, Cluster, Fault, GROUP, Order, ack_all, member, receive, record_of, run, started, within,
     },
     network::{COMMIT, HEARTBEAT, MS, UNREGISTER},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -59,7 +60,7 @@ fn an_invalid_setting_is_named() {
 
 #[tokio::test(start_paused = true)]
 async fn the_smallest_and_the_largest_limits_work() {
-    for (size, count) in [(1, 1), (usize::MAX, u32::MAX)] {
+    for (size, count) in sweep::cases([(1, 1), (usize::MAX, u32::MAX)]) {
         let builder = Cluster::with(2, 3).member().max_buffered(size).max_buffered_bytes(size);
         let consumer =
             started(builder.max_span(count).max_attempts(count).process_timeout(Duration::MAX)).await;
@@ -160,7 +161,9 @@ async fn a_subscription_that_includes_the_namespace_gets_its_retries() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_finishes_commits_unlocks_and_leaves_in_this_order() {
-    for (order, of_client) in Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]) {
+    for (order, of_client) in
+        sweep::cases(Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]))
+    {
         let cluster = Cluster::with(1, 100);
         let host = cluster.host();
         let client = host.client().build().unwrap();
@@ -207,6 +210,7 @@ async fn a_message_that_fails_during_a_shutdown_is_repeated_if_others_have_overt
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_shutdown_stops_a_hanging_handler_in_time_to_commit_and_leave() {
     for (order, of_client) in Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]) {
         let cluster = Cluster::with(1, 3);
@@ -258,6 +262,7 @@ async fn a_broker_that_is_busy_once_does_not_keep_the_locks_or_the_id_of_a_membe
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_dropped_member_commits_leaves_and_leaks_no_task() {
     for (order, is_reachable) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
         let cluster = Cluster::with(1, 10);
@@ -277,6 +282,7 @@ async fn a_dropped_member_commits_leaves_and_leaks_no_task() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_server_that_has_left_the_route_is_not_expected_to_confirm_the_end() {
     let cluster = Cluster::with(1, 0);
     cluster.brokers().broker_mut("a").has_replica = true;

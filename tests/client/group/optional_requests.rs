@@ -13,6 +13,7 @@ use tracing::Level;
 use crate::support::{
     group_brokers::{ASSIGNMENT, CONNECTIONS, LOCK, UNLOCK},
     group_network::{Cluster, Fault, Host, owned, record_of, run, started, within},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -26,14 +27,17 @@ macro_rules! table {
         $(mod $request {
             use super::*;
 
-            table!(@row $code, refused: REFUSED, unknown: UNKNOWN, never_answered: NEVER_ANSWERED);
+            table!(@test $code, refused: REFUSED);
+            table!(@test $code, unknown: UNKNOWN, #[ignore = "long: tests/run has it"]);
+            table!(@test $code, never_answered: NEVER_ANSWERED, #[ignore = "long: tests/run has it"]);
         })+
     };
-    (@row $code:expr, $($name:ident: $fault:expr),+) => {
-        $(#[tokio::test(start_paused = true)]
+    (@test $code:expr, $name:ident: $fault:expr $(, #[$attribute:meta])?) => {
+        #[tokio::test(start_paused = true)]
+        $(#[$attribute])?
         async fn $name() {
             the_member_goes_on_and_warns_once($code, $fault).await;
-        })+
+        }
     };
 }
 
@@ -54,7 +58,7 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     let mut other = join(&cluster, &cluster.host()).await;
     let member = join(&cluster, &host).await;
     let connection = connection_of(&cluster, &member);
-    for _ in 0..3 {
+    for _ in sweep::cases(0..3) {
         assert_all_is_processed(&cluster, &[&member, &other]).await;
         other.shutdown(BOUND).await;
         assert_all_is_processed(&cluster, &[&member]).await;

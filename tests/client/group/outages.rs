@@ -21,6 +21,7 @@ fn record(consumer: &GroupConsumer, processed: &Processed) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_does_not_repeat_what_its_substitute_has_processed() {
     for (is_paused, outage) in
         sweep::cases([(false, 41_100), (false, 40_000), (false, 42_200), (true, 40_000), (true, 42_200)])
@@ -58,6 +59,7 @@ async fn a_member_does_not_repeat_what_its_substitute_has_processed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_that_shuts_down_after_an_outage_keeps_a_later_offset() {
     for order in Order::ALL {
         let (log, cluster) = (LogSink::install(), Cluster::with(1, 10));

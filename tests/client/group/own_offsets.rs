@@ -16,6 +16,7 @@ use tokio::time::{Instant, advance, sleep};
 use crate::support::{
     group_network::{Cluster, Fault, Order, ack_all, logged, owned, receive, run, started, within},
     network::{COMMIT, MS, lock},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -52,6 +53,7 @@ async fn a_queue_begins_where_the_hook_says_and_the_broker_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_offset_at_the_broker_does_not_undo_a_chosen_start_after_a_lost_connection() {
     for first in [10, 90] {
         let cluster = half_read();
@@ -66,6 +68,7 @@ async fn the_offset_at_the_broker_does_not_undo_a_chosen_start_after_a_lost_conn
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_that_fails_or_hangs_holds_only_its_queue_and_shows_in_the_status() {
     for reason in ["no database", "panicked", "negative offset -1", "not returned"] {
         let (log, cluster) = (LogSink::install(), Cluster::with(2, 1));
@@ -101,7 +104,7 @@ async fn a_start_that_hangs_does_not_delay_a_shutdown() {
 
 #[tokio::test(start_paused = true)]
 async fn the_release_is_awaited_after_the_last_handler_and_before_the_next_start() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let cluster = Cluster::with(2, 1);
         let events = Arc::new(Mutex::new(Vec::new()));
         let [releases, starts] = [(); 2].map(|()| Arc::clone(&events));

@@ -17,6 +17,7 @@ use crate::support::{
         started, within,
     },
     network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, SEND, lock},
+    sweep,
     values::{SECOND, queue},
 };
 
@@ -45,7 +46,7 @@ async fn a_notice_the_timer_and_a_new_route_each_lead_to_a_rebalance() {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_owner_reads_once_the_previous_one_has_finished() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let cluster = Cluster::with(2, 1);
         let old = started(order.of(cluster.member())).await;
         let begun = receive_all(&old).await;
@@ -72,7 +73,7 @@ async fn a_paused_queue_is_handed_over_at_once_and_its_duplicates_are_logged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hanging_handler_delays_a_hand_over_by_its_timeout() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         let (log, cluster) = (LogSink::install(), Cluster::with(2, 1));
         let old = started(order.of(cluster.member()).handover_timeout(4 * SECOND)).await;
         run(&old, |_| pending());
@@ -84,6 +85,7 @@ async fn a_hanging_handler_delays_a_hand_over_by_its_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn only_an_ordered_member_waits_for_the_locks_of_a_dead_one() {
     for (order, has_met) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
         let cluster = Cluster::with(2, 0);
@@ -103,6 +105,7 @@ async fn only_an_ordered_member_waits_for_the_locks_of_a_dead_one() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_that_returns_without_a_notice_is_not_taken_for_dead() {
     for both_reconnect in [false, true] {
         let (log, cluster) = (LogSink::install(), Cluster::with(2, 0));
@@ -128,7 +131,7 @@ async fn a_member_that_returns_without_a_notice_is_not_taken_for_dead() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_is_slow_after_a_hand_over_keeps_the_connection_of_the_member() {
-    for delay in [1_200 * MS, 2_500 * MS] {
+    for delay in sweep::cases([1_200 * MS, 2_500 * MS]) {
         let cluster = Cluster::with(2, 0);
         let host = cluster.host();
         let _consumer = started(host.member()).await;
@@ -141,6 +144,7 @@ async fn a_broker_that_is_slow_after_a_hand_over_keeps_the_connection_of_the_mem
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn only_an_ordered_member_waits_for_a_lock_of_java_or_for_a_broker_that_grants_none() {
     for (order, is_forbidden) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
         let cluster = Cluster::with(1, 1);
@@ -161,7 +165,7 @@ async fn only_an_ordered_member_waits_for_a_lock_of_java_or_for_a_broker_that_gr
 
 #[tokio::test(start_paused = true)]
 async fn no_message_begins_once_the_lock_may_have_expired() {
-    for is_suspended in [false, true] {
+    for is_suspended in sweep::cases([false, true]) {
         let cluster = Cluster::with(1, 10);
         let host = cluster.host();
         let consumer = started(host.member().ordered_by_key()).await;
@@ -237,7 +241,7 @@ async fn a_lost_queue_is_not_committed_while_before_release_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_a_later_offset_is_kept_whoever_has_the_lock() {
-    for order in Order::ALL {
+    for order in sweep::cases(Order::ALL) {
         for is_taken_over in [true, false] {
             let cluster = Cluster::with(1, 10);
             let host = cluster.host();
@@ -260,6 +264,7 @@ async fn after_an_outage_a_later_offset_is_kept_whoever_has_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_id_is_never_listed_twice_while_a_connection_drains() {
     let go_away = [PULL, COMMIT, MEMBERS].map(|code| (code, Fault::RefuseOnce(Code::GO_AWAY.0)));
     for (code, fault) in go_away.into_iter().chain([(ANY, Fault::Lose), (ANY, Fault::Delay(8 * SECOND))]) {
@@ -286,7 +291,7 @@ const LATE: [Duration; 3] = [Duration::from_millis(3_500), Duration::from_secs(5
 
 #[tokio::test(start_paused = true)]
 async fn a_late_unlock_removes_no_lock_that_is_relied_on() {
-    for delay in LATE {
+    for delay in sweep::cases(LATE) {
         let cluster = Cluster::with(2, 0);
         let host = cluster.host();
         let consumer = started(host.member().ordered()).await;
@@ -310,6 +315,7 @@ async fn a_late_unlock_removes_no_lock_that_is_relied_on() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_late_heartbeat_does_not_list_an_id_twice() {
     for delay in LATE {
         let cluster = Cluster::with(2, 0);
@@ -396,6 +402,7 @@ async fn a_member_commits_and_leaves_after_a_proxy_has_left_requests_unanswered(
 
 /// No broker announces new queues, so the members learn of them up to half a minute apart.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_waits_for_an_owner_that_does_not_know_of_new_queues_yet() {
     let (log, cluster) = (LogSink::install(), Cluster::with(2, 0));
     let hosts = [cluster.host(), cluster.host()];

@@ -34,6 +34,7 @@ fn allocated(topics: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn ten_times_the_subscriptions_cost_about_ten_times_as_much() {
     let [few, many] = [50, 500].map(allocated);
     assert!(many < 12 * few, "{many} bytes against {few}");

@@ -321,6 +321,7 @@ async fn a_broker_that_is_killed_right_after_its_last_message_was_processed_is_n
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_message_that_keeps_failing_gets_a_few_lines_that_count_each_attempt() {
     let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
     let billing = Billing::start(&cluster, ORDERED, |_| async { Err(io::Error::other("no stock").into()) });

@@ -233,6 +233,7 @@ async fn a_broker_that_flaps_gets_one_warning_and_one_line_when_it_has_recovered
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn sends_that_are_dropped_at_a_healthy_broker_or_after_a_stall_get_no_warning() {
     let mut shop = Shop::connected(&["a"]).await;
     let log = LogSink::install();

@@ -55,6 +55,7 @@ async fn cancelled_calls_lose_no_message() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_error_behind_a_batch_is_left_for_the_next_call() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

@@ -79,6 +79,7 @@ async fn a_handler_makes_a_dead_letter_in_the_first_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_choice_is_found_anywhere_in_the_chain_of_an_error() {
     async fn gives_up<E: Display + Send + 'static>(error: impl Fn() -> E) {
         let cluster = one_message();

@@ -84,6 +84,7 @@ async fn buffered_messages_of_a_dropped_consumer_go_to_another_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_application_that_keeps_its_messages_blocks_no_ack_and_no_send_of_its_connection() {
     let cluster = Cluster::start().await;
     cluster.send((0..100).map(|number| number.to_string())).await;
@@ -159,6 +160,7 @@ async fn messages_are_processed_at_the_same_time_and_failed_ones_are_returned() 
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn buffered_messages_of_a_client_that_ends_go_to_another_at_once() {
     let cluster = Cluster::start().await;
     cluster.send((0..20).map(|number| number.to_string())).await;

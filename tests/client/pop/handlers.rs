@@ -54,6 +54,7 @@ async fn the_error_of_a_handler_is_a_warning_with_its_causes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_panic_of_a_handler_is_a_warning() {
     let lines = warnings(1, || -> String { panic!("a worm") }).await;
     assert_eq!(lines[0].fields["error"], "the handler has panicked");
@@ -171,6 +172,7 @@ async fn a_message_of_a_batch_whose_retry_is_rejected_becomes_a_dead_letter() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn batch_records_get_one_warning_and_an_error_for_each_message_that_is_not_copied() {
     let log = LogSink::install();
     let network = Network::default();

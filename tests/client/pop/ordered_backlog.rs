@@ -12,6 +12,7 @@ use crate::support::{
     group_brokers::VERSION_5_1_3,
     group_network::{Cluster, Fault, GROUP, Host, within},
     network::{ACK, BATCH_ACK, MS, POP, lock},
+    sweep,
     values::{HOUR, MINUTE, SECOND, count, number, queue},
 };
 
@@ -53,6 +54,7 @@ async fn messages_behind_a_failed_one_wait_for_it_and_lose_no_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_behind_a_bad_one_lose_no_attempt_at_other_consumers() {
     let cluster = Cluster::with(8, 0);
     // Behind offset 30, ten messages fail in their first attempt.
@@ -90,6 +92,7 @@ async fn each_delivery_has_nearly_its_whole_invisible_time_when_processing_slows
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_that_takes_no_messages_spends_no_attempts_and_leaves_its_queue_to_others() {
     let cluster = Cluster::with(1, 10);
     let client = cluster.distant_host().client().build().unwrap();
@@ -105,6 +108,7 @@ async fn a_consumer_that_takes_no_messages_spends_no_attempts_and_leaves_its_que
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_next_consumer_continues_in_order_at_once_after_a_shutdown_and_later_after_a_crash() {
     for (is_crash, limit) in [(false, 5 * SECOND), (true, 2 * MINUTE)] {
         let cluster = Cluster::with(1, 100);
@@ -123,6 +127,7 @@ async fn the_next_consumer_continues_in_order_at_once_after_a_shutdown_and_later
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_behind_a_slow_one_keep_their_order_and_their_attempts() {
     let cluster = Cluster::with(1, 100);
     let (_consumer, calls) =
@@ -174,6 +179,7 @@ fn two_handlers_at(host: &Host, time: Duration, calls: &Calls) -> PopConsumer {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_that_wait_for_a_busy_handler_lose_no_attempt() {
     let (cluster, calls) = (Cluster::with(16, 1), Calls::default());
     let _consumers = [(); 2].map(|()| two_handlers(&cluster, 25 * SECOND, &calls));
@@ -182,6 +188,7 @@ async fn messages_that_wait_for_a_busy_handler_lose_no_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn jobs_that_look_like_a_hang_cost_a_waiting_message_one_attempt_at_most() {
     for (consumers, most) in [(1, 1), (3, 2)] {
         let (cluster, calls) = (Cluster::with(16, 1), Calls::default());
@@ -193,6 +200,7 @@ async fn jobs_that_look_like_a_hang_cost_a_waiting_message_one_attempt_at_most()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_whose_handlers_all_hang_leaves_the_other_queues_to_others() {
     let (cluster, calls) = (Cluster::with(10, 50), Calls::default());
     let _hung = two_handlers(&cluster, HOUR, &Calls::default());
@@ -234,7 +242,8 @@ fn first_attempts(messages: i64) -> Vec<(i64, u32)> {
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_takes_one_round_trip_for_each_response_even_if_wake_ups_are_lost() {
-    for (version, loses_wake_ups) in [(None, false), (None, true), (Some(VERSION_5_1_3), false)] {
+    for (version, loses_wake_ups) in sweep::cases([(None, false), (None, true), (Some(VERSION_5_1_3), false)])
+    {
         let cluster = Cluster::with(1, 64 + 10 * 32);
         cluster.brokers().version = version;
         cluster.brokers().queue(&queue(0)).loses_wake_ups = loses_wake_ups;
@@ -262,13 +271,13 @@ async fn a_queue_without_a_backlog_needs_one_poll_for_each_message() {
 
 #[tokio::test(start_paused = true)]
 async fn acks_that_are_late_or_retried_cause_no_redelivery() {
-    for fault in [
+    for fault in sweep::cases([
         Fault::Lose,
         Fault::LoseOneResponse,
         Fault::Delay(SECOND),
         Fault::DelayResponse(SECOND),
         Fault::Refuse(2, "busy"),
-    ] {
+    ]) {
         let cluster = Cluster::with(1, 200);
         let host = remote_host(&cluster);
         let (_consumer, calls) = at_full_speed(&host).await;
@@ -313,6 +322,7 @@ async fn two_quick_consumers_handle_each_message_once_and_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_with_busy_handlers_shares_its_backlog_with_a_new_one() {
     let (cluster, calls) = (Cluster::with(4, 300), Calls::default());
     let host = cluster.distant_host();
@@ -328,7 +338,7 @@ async fn a_consumer_with_busy_handlers_shares_its_backlog_with_a_new_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_at_full_speed_hands_the_queue_over_without_a_duplicate() {
-    for quarters in 0..4 {
+    for quarters in sweep::cases(0..4) {
         let cluster = Cluster::with(1, 200);
         let (first, before) = at_full_speed(&remote_host(&cluster)).await;
         sleep(quarters * ROUND_TRIP / 4).await;
@@ -343,6 +353,7 @@ async fn a_shutdown_at_full_speed_hands_the_queue_over_without_a_duplicate() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_remote_consumer_does_not_keep_a_queue_from_a_near_one() {
     let (cluster, calls) = (Cluster::with(1, 2_000), Calls::default());
     let remote = cluster.host();

@@ -42,11 +42,13 @@ async fn an_ordered_message_that_a_shutdown_returns_is_no_dead_letter() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_buffer_of_a_crashed_consumer_makes_no_dead_letters() {
     scenarios::crash_with_a_buffer(topic(&broker().await)).await;
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_error_and_a_panic_in_the_last_attempt_make_dead_letters() {
     scenarios::failing_handler(topic(&broker().await)).await;
 }
@@ -72,11 +74,13 @@ async fn a_process_ends_during_a_long_poll_and_hides_no_message() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_queue_that_was_added_while_the_group_was_stopped_is_read_from_its_start() {
     scenarios::growing_topic(topic(&broker().await), identity).await;
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn an_added_queue_is_read_from_its_start_in_order() {
     scenarios::growing_topic(topic(&broker().await), PopConsumerBuilder::ordered).await;
 }
@@ -95,6 +99,7 @@ async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() 
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message() {
     steady_clock();
     let broker = EmbeddedBroker::builder().brokers(2).old_topics().start().await.unwrap();
@@ -126,6 +131,7 @@ async fn send_compressed(topic: &Topic<'_>, count: usize, bytes: usize) {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn the_limit_of_a_body_is_a_setting() {
     let broker = broker().await;
     let topic = topic(&broker);
@@ -143,6 +149,7 @@ async fn the_limit_of_a_body_is_a_setting() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn buffered_bodies_stay_compressed() {
     let other_threads = Runtime::new().unwrap();
     let broker = other_threads.block_on(EmbeddedBroker::start()).unwrap();

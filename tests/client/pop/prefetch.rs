@@ -19,6 +19,7 @@ use tokio::{
 use crate::support::{
     group_network::{Cluster, Fault, GROUP, Host, logged, within},
     network::{ACK, BATCH_ACK, MS},
+    sweep,
     values::SECOND,
 };
 
@@ -61,6 +62,7 @@ async fn ack_in_background(consumer: &PopConsumer, messages: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn one_quick_handler_reads_a_backlog_with_several_requests_in_flight() {
     let (cluster, host, builder) = backlog(4_000);
     let consumer = builder.build().unwrap();
@@ -80,6 +82,7 @@ async fn one_quick_handler_reads_a_backlog_with_several_requests_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn slow_handlers_prefetch_no_more_than_the_default_limit() {
     for (concurrency, time) in [(1, 20 * MS), (200, 10 * SECOND)] {
         let (cluster, host, builder) = backlog(2_000);
@@ -93,7 +96,7 @@ async fn slow_handlers_prefetch_no_more_than_the_default_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_limit_that_is_set_is_not_exceeded() {
-    for (limit, depth) in [(32, 1..=1), (256, 2..=8)] {
+    for (limit, depth) in sweep::cases([(32, 1..=1), (256, 2..=8)]) {
         let (cluster, host, builder) = backlog(2_000);
         let consumer = builder.max_buffered(limit).build().unwrap();
         ack_in_background(&consumer, 1_000).await;
@@ -104,6 +107,7 @@ async fn a_limit_that_is_set_is_not_exceeded() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_beyond_the_limit_go_back_when_the_application_slows_down() {
     let (cluster, _host, builder) = backlog(4_000);
     let consumer = builder.build().unwrap();
@@ -143,6 +147,7 @@ async fn an_ack_in_the_background_that_fails_is_logged_and_counted() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn handlers_wait_while_too_many_acks_are_unconfirmed_and_a_shutdown_counts_these() {
     let (_cluster, host, builder) = backlog(6_000);
     let consumer = builder.ack_timeout(30 * SECOND).build().unwrap();

@@ -17,6 +17,7 @@ use crate::support::{
 };
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_send() {
     let cluster = Cluster::new(|request, number| match request.field("consumerGroup").as_deref() {
         Some("idle") => {

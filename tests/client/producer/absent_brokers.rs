@@ -192,6 +192,7 @@ async fn a_broker_that_could_have_created_the_topic_and_has_not_is_not_held() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_order_configuration_keeps_keys_for_a_new_producer_until_it_is_changed() {
     let ordered = |order: &'static str| route_with("ac", |it| it["orderTopicConf"] = order.into());
     let servers = Servers::new(ordered("c:1;b:1;a:1"));
@@ -270,6 +271,7 @@ async fn submitted_messages_that_wait_for_an_absent_broker_leave_capacity_for_ot
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn sends_that_wait_for_an_absent_broker_leave_half_of_the_memory_to_others() {
     let (producer, servers) = started(|it| {
         let mut config = TransportConfig::default();
@@ -292,6 +294,7 @@ async fn sends_that_wait_for_an_absent_broker_leave_half_of_the_memory_to_others
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_idle_producer_tells_a_removal_from_a_restart() {
     let read_only = route_with("abc", |it| it["queueDatas"][1]["perm"] = 4.into());
     for (steps, expected) in [(&[read_only, route("ac")][..], "acacac"), (&[route("ac")], "a-ca-c")] {
@@ -316,6 +319,7 @@ async fn an_idle_producer_that_has_used_no_key_holds_none_for_a_removed_broker()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_new_producer_holds_the_keys_of_a_master_whose_replica_is_listed() {
     let wiped = route_with("abc", |it| {
         it["brokerDatas"][1]["brokerAddrs"] = json!({"1": "b:2"});

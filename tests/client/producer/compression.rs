@@ -149,6 +149,7 @@ fn a_send_ends_at_its_deadline_while_its_body_is_compressed() {
 /// The test's only blocking thread stands for the processors: it runs the jobs that are ready once in each
 /// step of the paused clock, and waits at a gate in between.
 #[test]
+#[ignore = "long: tests/run has it"]
 fn compression_at_twice_the_capacity_of_the_processors_confirms_what_they_can_compress() {
     const STEP: Duration = Duration::from_millis(100);
     let runtime =

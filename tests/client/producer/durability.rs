@@ -23,6 +23,7 @@ use crate::support::{
     group_brokers::{END_TRANSACTION, text},
     group_network::logged,
     network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message},
+    sweep,
     values::SECOND,
 };
 
@@ -40,7 +41,9 @@ fn keyed() -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_send_moves_to_a_healthy_broker_and_leaves_few_copies() {
-    for (code, event) in [(10, "not_flushing"), (11, "not_replicating"), (12, "not_replicating")] {
+    for (code, event) in
+        sweep::cases([(10, "not_flushing"), (11, "not_replicating"), (12, "not_replicating")])
+    {
         for kind in ["send", "auto_batch", "submit", "send_batch"] {
             let (network, log) = (Network::default(), LogSink::install());
             network.name_server(TWO_BROKERS);

@@ -19,6 +19,7 @@ use crate::{
     producer::ordered_sends::requests,
     support::{
         network::{MS, Network, ONE_QUEUE, ROUTE, Reply, SEND, STORED, Scripted, TWO_BROKERS, message},
+        sweep,
         values::SECOND,
     },
 };
@@ -79,7 +80,7 @@ fn keyed(key: &str) -> Message {
 
 #[tokio::test(start_paused = true)]
 async fn a_probe_is_one_message_and_the_others_follow_it_in_order() {
-    for way in WAYS {
+    for way in sweep::cases(WAYS) {
         let network = Network::default();
         network.name_server(ONE_QUEUE);
         let (broker, status) = broker(&network, "a:1", MS, 11);
@@ -133,6 +134,7 @@ async fn send_batch_stays_one_request() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_others_of_a_batch_do_not_wait_for_a_slow_probe_if_another_broker_works() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
@@ -189,6 +191,7 @@ async fn a_batch_that_is_divided_after_a_lost_response_stays_unknown_and_keeps_i
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn after_one_timeout_workers_spend_their_time_on_the_healthy_broker() {
     // A broker of version 5 waits 3 s for its replica.
     for (delay, code) in [(MS, 11), (3_001 * MS, 12)] {
@@ -260,6 +263,7 @@ async fn the_first_sends_after_a_long_outage_wait_for_a_quick_probe() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn two_short_faults_with_a_quiet_hour_between_them_are_no_long_outage() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
@@ -277,6 +281,7 @@ async fn two_short_faults_with_a_quiet_hour_between_them_are_no_long_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_loop_does_not_use_up_its_input_while_no_broker_of_the_topic_works() {
     for (message, route) in [(message(), ONE_QUEUE), (keyed("0"), ONE_QUEUE), (message(), TWO_BROKERS)] {
         let network = Network::default();
@@ -293,6 +298,7 @@ async fn a_loop_does_not_use_up_its_input_while_no_broker_of_the_topic_works() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_is_known_to_be_down_is_no_reason_to_fail_early() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
@@ -353,6 +359,7 @@ async fn a_send_that_could_not_be_retried_probes_half_a_minute_after_the_replica
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn without_a_change_of_the_route_such_a_send_probes_every_three_minutes() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);

@@ -41,6 +41,7 @@ async fn a_half_message_is_only_hedged_on_request() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_message_is_not_hedged_while_the_socket_accepts_its_bytes() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);

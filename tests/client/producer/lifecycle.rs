@@ -197,6 +197,7 @@ async fn a_dropped_send_does_not_delay_a_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: tests/run has it"]
 async fn shutdowns_that_race_with_sends_and_drops_end_every_send() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{
     network::{MS, Network, ONE_BROKER, Reply, STORED, Scripted, answer, message},
+    sweep,
     values::{HOUR, SECOND},
 };
 
@@ -74,7 +75,7 @@ async fn a_shutdown_waits_for_a_lost_response_only_until_a_check_would_have_come
 
 #[tokio::test(start_paused = true)]
 async fn the_time_in_which_the_broker_is_down_or_frozen_does_not_count() {
-    for is_frozen in [false, true] {
+    for is_frozen in sweep::cases([false, true]) {
         let (network, broker) = network_with(Reply::Cut);
         let producer = with_checker(&network);
         commit(&producer, message()).await.unwrap();

@@ -75,6 +75,7 @@ async fn the_send_that_misses_a_moved_broker_finds_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_in_a_container_that_moves_is_found_at_its_translated_address() {
     /// Broker a at two addresses in the network of its containers.
     const CONTAINERS: [&str; 2] = [
@@ -293,6 +294,7 @@ async fn a_broker_that_returns_to_its_address_is_found_whatever_the_route_was_me
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn many_sends_that_miss_their_broker_share_a_few_lookups() {
     let Moved { names, producer, .. } = Moved::new(OldAddress::Refuses, 3).await;
     let before = names.count(ROUTE);
@@ -370,6 +372,7 @@ async fn a_query_for_a_message_follows_a_moved_broker_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_send_without_a_deadline_waits_for_a_moved_broker() {
     let Moved { network, routes, producer, .. } = Moved::new(OldAddress::Silent, 3).await;
     let moved = network.always("moved:1", STORED);

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::support::{
     network::{MS, Network, ONE_BROKER, ONE_QUEUE, ROUTE, Reply, STORED, answer, message},
     records::{Popped, Pulled, record},
+    sweep,
     values::SECOND,
 };
 
@@ -136,6 +137,7 @@ async fn every_kind_of_send_names_the_missing_name_server_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_send_fails_at_once_if_it_must_not_wait_or_waiting_cannot_help() {
     let network = network();
     network.always("ns:2", NO_ROUTE);
@@ -223,7 +225,7 @@ async fn a_topic_is_created_while_one_of_two_name_servers_hangs() {
     creating_name_server(&network, "ns:1", Duration::ZERO);
     network.always("ns:2", Reply::Silence);
     network.blackhole("ns:3");
-    for list in ["ns:1;ns:2", "ns:2;ns:1", "ns:1;ns:3", "ns:3;ns:1"] {
+    for list in sweep::cases(["ns:1;ns:2", "ns:2;ns:1", "ns:1;ns:3", "ns:3;ns:1"]) {
         for kind in Kind::ALL {
             let (result, elapsed) = kind.run(network.producer().namesrv(list)).await;
             assert_eq!(result, Ok(()), "{kind:?} with {list}");
@@ -233,6 +235,7 @@ async fn a_topic_is_created_while_one_of_two_name_servers_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn slow_name_servers_are_heard_within_the_deadline() {
     let network = network();
     for address in ["ns:1", "ns:2"] {

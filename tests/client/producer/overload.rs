@@ -19,6 +19,7 @@ use crate::support::{
 };
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn brokers_that_are_slow_for_a_while_pause_no_key() {
     for delays in [[1_000, 1_000], [600, 1], [1_400, 1]] {
         let network = Network::default();
@@ -76,6 +77,7 @@ fn assert_sheds_load(results: &[Result<SendReceipt, SendError>], possible: usize
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn permits_go_to_sends_that_can_still_be_confirmed() {
     // Each allows 80 sends a second. The second response takes more than half of the timeout.
     for (requests, delay) in sweep::cases([(16, 200 * MS), (160, 2 * SECOND)]) {
@@ -89,6 +91,7 @@ async fn permits_go_to_sends_that_can_still_be_confirmed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_full_link_carries_the_large_bodies_that_can_still_be_confirmed() {
     for route in sweep::cases([TWO_BROKERS, ONE_BROKER]) {
         let network = Network::default();

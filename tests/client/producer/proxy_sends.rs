@@ -72,6 +72,7 @@ async fn tries_of_a(producer: &Producer) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_frozen_broker_delays_one_send_keeps_the_shared_connection_and_is_used_again() {
     // The proxy may report its own timeout.
     for fault in [Reply::Silence, Reply::Answer(3_000 * MS, 1, "wait response on the channel timeout")] {

@@ -121,6 +121,7 @@ fn large(number: usize) -> Message {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_batch_that_is_too_large_for_the_broker_is_split_and_later_ones_fit() {
     for (code, remark) in [(1, TOO_LARGE), (13, TOO_LARGE_AT_FOUR)] {
         for kind in ["auto_batch", "submit", "submit with a key", "send_batches"] {

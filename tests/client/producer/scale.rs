@@ -32,6 +32,7 @@ fn allocated(load: impl AsyncFnOnce(&Client)) -> (u64, String) {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn ten_times_the_topics_cost_about_ten_times_as_much() {
     let [few, many] = [300, 3_000].map(|topics| {
         allocated(async |client| {
@@ -66,6 +67,7 @@ fn ten_times_the_groups_cost_about_ten_times_as_much_and_all_are_registered() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn ten_times_the_transaction_topics_cost_about_ten_times_as_much() {
     let [few, many] = [100, 1_000].map(|topics| {
         allocated(async |client| {

@@ -210,7 +210,9 @@ fn busy_for(time: Duration, status: i32) -> Network {
 
 #[tokio::test(start_paused = true)]
 async fn sends_wait_for_the_only_broker_while_it_is_busy() {
-    for (time, status) in [(1_000 * MS, 2), (2_900 * MS, 2), (2_900 * MS, 14), (2_900 * MS, 215)] {
+    for (time, status) in
+        sweep::cases([(1_000 * MS, 2), (2_900 * MS, 2), (2_900 * MS, 14), (2_900 * MS, 215)])
+    {
         let producer = busy_for(time, status).producer().duplicates(Duplicates::Forbid).build().unwrap();
         let results = open_loop(&producer, message(), 100, 10 * MS).await;
         assert_eq!(failures(&results).len(), 0, "{time:?} {status}");
@@ -237,7 +239,7 @@ async fn submit_steadily(producer: &Producer, count: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn brokers_that_stay_busy_get_few_requests_and_are_named_at_the_deadline() {
-    for refused_after in [Duration::ZERO, 200 * MS] {
+    for refused_after in sweep::cases([Duration::ZERO, 200 * MS]) {
         let (producer, brokers) = cluster([Reply::Answer(refused_after, 2, "busy")]);
         let results = open_loop(&producer, message(), 100, 10 * MS).await;
         for error in results.into_iter().map(Result::unwrap_err) {
@@ -250,7 +252,7 @@ async fn brokers_that_stay_busy_get_few_requests_and_are_named_at_the_deadline()
 
 #[tokio::test(start_paused = true)]
 async fn a_slower_broker_gets_few_sends_and_a_more_distant_one_its_share() {
-    for (latency, share) in [(300 * MS, 1..=125), (20 * MS, 500..=500)] {
+    for (latency, share) in sweep::cases([(300 * MS, 1..=125), (20 * MS, 500..=500)]) {
         let network = Network::default();
         network.name_server(TWO_BROKERS);
         let slower = network.always("a:1", Reply::Stored(latency, 0));
@@ -406,6 +408,7 @@ async fn a_freeze_that_is_shorter_than_the_timeout_pauses_no_key() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn brokers_that_were_equally_slow_are_all_used_soon_after_they_recover() {
     const FOUR_BROKERS: &str = r#"{"brokerDatas":[
         {"brokerName":"a","brokerAddrs":{0:"a:1"}}, {"brokerName":"b","brokerAddrs":{0:"b:1"}},
@@ -428,6 +431,7 @@ async fn brokers_that_were_equally_slow_are_all_used_soon_after_they_recover() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_stays_slower_than_another_is_tried_less_and_less_often() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);

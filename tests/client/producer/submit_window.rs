@@ -49,6 +49,7 @@ async fn import(producer: &Producer, messages: impl Iterator<Item = Message>) ->
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_import_waits_for_a_slow_link_and_uses_all_of_it() {
     for (bandwidth, count, bytes) in
         sweep::cases([(1_000_000, 2_000, 10_000), (100_000, 200, 10_000), (1_000_000, 8, 2_000_000)])
@@ -64,6 +65,7 @@ async fn an_import_waits_for_a_slow_link_and_uses_all_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_window_follows_a_link_that_becomes_slower_and_is_small_again_after_a_pause() {
     let (link, producer) = linked(10 * MS);
     let producer = producer.build().unwrap();
@@ -79,6 +81,7 @@ async fn the_window_follows_a_link_that_becomes_slower_and_is_small_again_after_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hot_key_gets_no_more_than_its_queue_can_store_in_time() {
     let producer = linked(100 * MS).1.build().unwrap();
     import(&producer, lines(3_000, 10_000, 1_000).chain(lines(1_000, 10_000, 1))).await;
@@ -94,6 +97,7 @@ async fn the_window_doubles_with_each_round_trip_of_a_fast_link() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn concurrent_callers_all_get_their_turn_and_one_that_gives_up_holds_nobody() {
     let (link, producer) = linked(10 * MS);
     let producer = producer.build().unwrap();

@@ -15,6 +15,7 @@ use crate::support::{
     network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply, Scripted, TWO_BROKERS, answer, lock},
     records::{Popped, Pulled, record},
     scripted_pulls::{THREE_QUEUES, broker, builder, pull, receive},
+    sweep,
     values::{SECOND, number, queue},
 };
 
@@ -114,7 +115,8 @@ async fn drain(consumer: &PullConsumer) -> Vec<i64> {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_that_was_added_while_the_group_was_stopped_begins_at_its_first_message() {
-    for (committed, expected) in [(&[(0, 5), (1, 5)][..], 5), (&[(0, 0), (1, 0)], 15), (&[], 0)] {
+    for (committed, expected) in sweep::cases([(&[(0, 5), (1, 5)][..], 5), (&[(0, 0), (1, 0)], 15), (&[], 0)])
+    {
         let network = network(THREE_QUEUES);
         serve(&network, "a:1", &Store::with(5, committed));
         assert_eq!(drain(&at_latest(&network)).await.len(), expected, "{committed:?}");
@@ -122,6 +124,7 @@ async fn a_queue_that_was_added_while_the_group_was_stopped_begins_at_its_first_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_was_added_is_not_skipped_because_the_one_with_the_offsets_is_down() {
     let network = network(TWO_BROKERS);
     serve(&network, "b:1", &Store::with(3, &[]));
@@ -129,6 +132,7 @@ async fn a_broker_that_was_added_is_not_skipped_because_the_one_with_the_offsets
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn the_end_of_a_queue_is_that_at_the_start_or_seek_although_its_broker_responds_later() {
     for seeks in [false, true] {
         let (network, store) = (network(ONE_BROKER), Store::with(5, &[]));
@@ -166,6 +170,7 @@ async fn offsets_that_the_broker_has_lost_are_committed_again_at_the_interval_an
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_removed_broker_fails_only_commits_that_have_something_to_store_there() {
     for is_drained in [true, false] {
         let network = Network::default();
@@ -200,7 +205,7 @@ async fn a_shutdown_counts_exactly_the_offsets_of_a_silent_broker_as_uncommitted
 #[tokio::test(start_paused = true)]
 async fn a_committed_offset_just_past_the_end_replays_what_came_since_the_boot_and_one_far_past_it_everything()
  {
-    for (committed, expected) in [(21, 18..22), (1_000, 0..22)] {
+    for (committed, expected) in sweep::cases([(21, 18..22), (1_000, 0..22)]) {
         let (network, store) = (network(ONE_BROKER), Store::with(20, &[(0, committed)]));
         serve(&network, "a:1", &store);
         let consumer = builder(&network.client()).build().unwrap();
@@ -213,6 +218,7 @@ async fn a_committed_offset_just_past_the_end_replays_what_came_since_the_boot_a
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_that_replace_lost_ones_are_received_and_older_ones_are_not_replayed() {
     // A failover that loses nothing, three that lose the last messages, and a recreated topic.
     for (kept, added) in [(20, 3), (15, 2), (15, 5), (15, 9), (0, 30)] {
@@ -230,6 +236,7 @@ async fn messages_that_replace_lost_ones_are_received_and_older_ones_are_not_rep
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn buffered_and_unacked_messages_outlast_the_loss_of_the_end_of_their_queue() {
     let (network, store) = (network(ONE_BROKER), Store::with(6, &[(0, 2)]));
     let broker = serve(&network, "a:1", &store);
@@ -259,7 +266,7 @@ async fn buffered_messages_outlast_the_deletion_of_the_next_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reset_that_is_told_to_an_abandoned_pull_is_followed() {
-    for pauses in [true, false] {
+    for pauses in sweep::cases([true, false]) {
         let network = network(ONE_BROKER);
         broker(&network, "a:1", 10, |request, number| match (number, pull(request, 0, 10)) {
             (0, Reply::Pulled(_, _, _, pulled)) => Reply::Pulled(
@@ -284,6 +291,7 @@ async fn a_reset_that_is_told_to_an_abandoned_pull_is_followed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_starts_at_a_replica_which_may_not_have_copied_the_offset_yet() {
     const REPLICA: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"1":"a:2"}}],
         "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
@@ -322,6 +330,7 @@ async fn nothing_is_pulled_with_a_filter_that_the_broker_cannot_read() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn messages_that_are_dropped_without_an_ack_get_a_warning_a_minute() {
     let (log, network) = (LogSink::install(), network(ONE_BROKER));
     broker(&network, "a:1", 0, |request, _| pull(request, 0, 10));

@@ -160,6 +160,7 @@ async fn offsets_are_committed_at_the_interval_and_after_the_drop_of_the_consume
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn a_dropped_receive_loses_no_message() {
     let cluster = Cluster::start().await;
     let consumer = cluster.builder().max_buffered(3).build().unwrap();
@@ -241,6 +242,7 @@ async fn a_paused_queue_delivers_nothing_and_continues_where_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "long: tests/run has it"]
 async fn many_queues_share_a_small_buffer() {
     let cluster = Cluster::start().await;
     cluster.broker.create_topic("wide", 16).unwrap();

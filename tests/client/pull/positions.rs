@@ -75,6 +75,7 @@ async fn a_queue_without_the_offset_fails_once_and_continues_after_a_seek() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_queue_is_not_pulled_before_its_committed_offset_is_known() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

@@ -9,6 +9,7 @@ use crate::support::{
     network::{Network, ONE_BROKER, PULL, Reply},
     records::{Popped, Pulled},
     scripted_pulls::{broker, builder, offsets, pull, receive},
+    sweep,
     values::{SECOND, number},
 };
 
@@ -21,7 +22,7 @@ const fn unreadable(next: i64) -> Reply {
 #[tokio::test(start_paused = true)]
 async fn a_queue_that_the_broker_cannot_read_is_reported() {
     // Tiered storage suggests the same offset, and an index in RocksDB suggests 0.
-    for next in [5, 0] {
+    for next in sweep::cases([5, 0]) {
         let (log, network) = (LogSink::install(), Network::default());
         network.name_server(ONE_BROKER);
         let broker = broker(&network, "a:1", 5, move |_, _| unreadable(next));

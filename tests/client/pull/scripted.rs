@@ -25,6 +25,7 @@ fn suggesting(reply: Reply, suggested: i64) -> Reply {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_silent_broker_delays_no_other_queue() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
@@ -60,6 +61,7 @@ const WITH_REPLICA: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":2,"writeQueueNums":2}]}"#;
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_suggested_replica_is_read_until_it_fails() {
     let network = Network::default();
     network.name_server(WITH_REPLICA);
@@ -96,6 +98,7 @@ async fn a_suggested_replica_is_read_until_it_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_seek_ends_the_request_that_is_held_and_begins_another_one_at_once() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
@@ -171,6 +174,7 @@ async fn a_consumer_that_never_received_ends_at_once_and_keeps_no_client_alive()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_topic_gains_and_loses_queues() {
     let network = Network::default();
     let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, ONE_BROKER));
@@ -232,6 +236,7 @@ fn a_consumer_continues_in_another_runtime_where_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_broker_that_is_down_gets_a_log_line_a_minute_and_not_one_for_each_queue() {
     for reply in [Reply::Silence, Reply::Cut, answer(14, "not available")] {
         let log = LogSink::install();

@@ -54,26 +54,31 @@ async fn a_member_keeps_up_in_each_shape() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_member_keeps_up_in_each_shape() {
     check_grid(Kind::Group, true).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pull_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pull, false).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_pull_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pull, true).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, false).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, true).await;
 }
@@ -94,6 +99,7 @@ async fn check_wide_backlogs(kind: Kind, is_ordered: bool) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_keeps_up_with_a_backlog_in_many_queues() {
     check_wide_backlogs(Kind::Group, false).await;
 }
@@ -111,11 +117,13 @@ async fn a_pull_consumer_keeps_up_with_a_backlog_in_many_queues() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_pull_consumer_keeps_up_with_a_backlog_in_many_queues() {
     check_wide_backlogs(Kind::Pull, true).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_backlog_in_many_queues_stays_within_the_byte_limit_and_an_explicit_message_limit() {
     let _wall_clock = PausedWallClock::enter();
     // 2,048 of the large messages fill the 16 MiB.
@@ -137,6 +145,7 @@ async fn a_backlog_in_many_queues_stays_within_the_byte_limit_and_an_explicit_me
 /// A queue checks for a recreated topic only after it has received a message, so the first seconds do not
 /// show that cost.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn lasting_traffic_in_a_new_topic_needs_few_requests_beside_pulls_and_commits() {
     let running = Cell::new(Kind::Group, 64).start().await;
     running.settle().await;
@@ -163,6 +172,7 @@ async fn quiet_queues_do_not_take_turns_in_a_buffer_with_less_room_than_queues()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_small_buffer_is_exceeded_by_at_most_one_message_of_each_quiet_queue() {
     for (stored, most) in [(10, SMALLEST_BUFFER), (0, SMALLEST_BUFFER + 64)] {
         let cluster = Cluster::with(64, stored);
@@ -176,6 +186,7 @@ async fn a_small_buffer_is_exceeded_by_at_most_one_message_of_each_quiet_queue()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_distant_hot_queue_of_an_ordered_consumer_gets_the_room_of_the_idle_ones() {
     let mut rates = Vec::new();
     for (kind, queues) in [(Kind::Group, 256), (Kind::Pop, 4)] {
@@ -233,6 +244,7 @@ async fn the_default_buffer_keeps_the_handlers_of_slow_ordered_batches_busy() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn only_the_default_byte_limit_grows_for_ordered_batches_and_only_as_far_as_they_need() {
     // Each response has one message of 256 KiB.
     for (limit, batch, expected) in
@@ -252,6 +264,7 @@ async fn only_the_default_byte_limit_grows_for_ordered_batches_and_only_as_far_a
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn unchanged_offsets_are_committed_rarely_and_after_a_new_connection() {
     let running = Cell { brokers: &["a"], ..Cell::new(Kind::Group, 8) }.start().await;
     (0..8).for_each(|queue| running.store(queue, 1));
@@ -290,6 +303,7 @@ async fn store_backlog_beside_quiet_queues(running: &Running) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn no_queue_pauses_for_long_when_the_proxy_drops_responses() {
     let log = LogSink::install();
     let running = Cell { brokers: &["a"], is_proxied: true, ..Cell::new(Kind::Group, 16) }.start().await;
@@ -305,6 +319,7 @@ async fn no_queue_pauses_for_long_when_the_proxy_drops_responses() {
 /// Each proxy names itself in its routes, so a member that switched proxies would leave its group at the
 /// first one.
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_stays_with_its_proxy_when_others_join() {
     let cluster = Cluster::with(8, 0);
     let host = cluster.host();

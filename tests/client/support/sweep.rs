@@ -10,9 +10,9 @@ pub(crate) fn cases<I: IntoIterator>(cases: I) -> impl Iterator<Item = I::Item> 
     cases.into_iter().take(if is_full() { usize::MAX } else { 1 })
 }
 
-/// The settings of a property test that draws an eighth of `cases`, or all of them.
+/// The settings of a property test that draws one in 32 of `cases`, or all of them.
 pub(crate) fn random_cases(cases: u32) -> Config {
-    Config::with_cases(if is_full() { cases } else { cases / 8 })
+    Config::with_cases(if is_full() { cases } else { cases.div_ceil(32) })
 }
 
 fn is_full() -> bool {

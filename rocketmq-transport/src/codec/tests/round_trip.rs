@@ -33,6 +33,7 @@ fn integer() -> impl Strategy<Value = i32> {
 
 proptest! {
     #[test]
+    #[ignore = "long: tests/run has it"]
     fn a_response_is_decoded_as_it_was_encoded(
         pairs in vec((name(), text()), 0..30),
         remark in option::of(text()),

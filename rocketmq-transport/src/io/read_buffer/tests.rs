@@ -37,6 +37,7 @@ fn read(mut stream: &[u8], parts: &[usize], mut see: impl FnMut(&ReadBuffer)) ->
 
 proptest! {
     #[test]
+    #[ignore = "long: tests/run has it"]
     fn frames_are_the_same_at_any_split(
         lens in proptest::collection::vec(prop_oneof![0..300usize, 4_000..5_000usize, 0..200_000usize], 1..12),
         parts in proptest::collection::vec(prop_oneof![1..20usize, 1..100_000usize], 1..5),

@@ -43,6 +43,7 @@ async fn frozen_pop_consumers_do_not_hide_a_member_that_pulls() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_with_a_filter_asks_each_member_and_holds_one_thread_of_the_broker() {
     for kind in KINDS {
         let cluster = cluster();
@@ -93,6 +94,7 @@ async fn a_frozen_member_does_not_postpone_another_question_to_a_live_one() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_start_beside_two_frozen_members_skips_nothing_of_a_live_one() {
     for kind in KINDS {
         let cluster = cluster();
@@ -104,6 +106,7 @@ async fn a_start_beside_two_frozen_members_skips_nothing_of_a_live_one() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn members_with_equal_subscriptions_ask_nothing_and_one_answer_covers_its_equals() {
     let cluster = Cluster::with(4, 0);
     cluster.brokers().subscriptions.are_kept = true;
@@ -149,6 +152,7 @@ async fn the_id_of_a_member_has_a_digest_of_what_its_subscriptions_mean() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_empty_answer_is_no_answer() {
     for kind in KINDS {
         let cluster = cluster();

@@ -25,6 +25,7 @@ fn committed(cluster: &Cluster) -> [usize; 4] {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_queue_stops_at_the_first_disputed_message_and_no_other_queue_does() {
     for kind in [Kind::Group, Kind::Pull] {
         for (theirs, expected) in [("A||B", [3, 2, 0, 3]), ("B", [3, 2, 0, 3]), ("*", [1, 1, 0, 3])] {
@@ -73,6 +74,7 @@ async fn a_backlog_is_delivered_up_to_the_disputed_message_if_the_member_joins_m
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_queue_waits_only_for_the_members_that_read_it_and_want_its_next_message() {
     let cluster = cluster();
     // A pull consumer of queue 3.
@@ -101,6 +103,7 @@ async fn a_pull_consumer_of_another_library_may_want_the_messages_of_any_queue()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn members_that_cannot_be_asked_wait_for_the_registered_filter_of_a_listed_member() {
     for order in [["A", "A || B"], ["A || B", "A"]] {
         let cluster = cluster();
@@ -126,6 +129,7 @@ async fn members_that_cannot_be_asked_wait_for_the_registered_filter_of_a_listed
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_wider_filter_is_registered_even_if_the_narrower_member_has_the_higher_version() {
     let cluster = cluster();
     cluster.brokers().subscriptions.are_kept = true;
@@ -143,6 +147,7 @@ async fn a_wider_filter_is_registered_even_if_the_narrower_member_has_the_higher
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_unknown_digest_alone_changes_no_pull() {
     let cluster = cluster();
     cluster.brokers().other_members.push("z@1#2-0123456789abcdef@handover".into());

@@ -9,6 +9,7 @@ use crate::support::{
     group_brokers::RUNNING_INFO,
     group_network::{Fault, Host},
     network::HEARTBEAT,
+    sweep,
     values::{MINUTE, SECOND},
 };
 
@@ -23,6 +24,7 @@ fn take_version(host: &Host) -> Option<i64> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_replaces_no_filter_of_another_library_even_while_that_reconnects() {
     let cluster = cluster();
     join(&cluster, "java", popping("A||B"));
@@ -47,7 +49,9 @@ async fn among_our_members_only_one_that_lacks_a_tag_holds_its_filter_back() {
     let cluster = cluster();
     cluster.brokers().subscriptions.are_kept = true;
     let mut members = Vec::new();
-    for (tags, has_version) in [("A || B", true), ("A || B", true), ("A", false), ("A || B || C", true)] {
+    for (tags, has_version) in
+        sweep::cases([("A || B", true), ("A || B", true), ("A", false), ("A || B || C", true)])
+    {
         let (host, member) = running(&cluster, Kind::Group, tags);
         sleep(MINUTE).await;
         assert_eq!(take_version(&host) > Some(0), has_version, "{tags}");

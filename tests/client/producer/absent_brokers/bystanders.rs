@@ -18,6 +18,7 @@ use crate::{
     producer::ordered_sends::batches_of,
     support::{
         network::{MS, ROUTE, Reply, SEND, Scripted},
+        sweep,
         values::SECOND,
     },
 };
@@ -54,9 +55,11 @@ async fn sends_wait_until_their_own_broker_has_been_absent_for_their_timeout() {
 async fn failing_at_once_floods_nothing_and_waits_for_no_name_server() {
     let configured = route_with("ac", |it| it["orderTopicConf"] = "a:1;b:1;c:1".into());
     let Reply::Body(_, body) = route("ac") else { unreachable!() };
-    for (absent, later) in
-        [(configured, configured), (route("ac"), Reply::Body(300 * MS, body)), (route("ac"), Reply::Silence)]
-    {
+    for (absent, later) in sweep::cases([
+        (configured, configured),
+        (route("ac"), Reply::Body(300 * MS, body)),
+        (route("ac"), Reply::Silence),
+    ]) {
         let (producer, servers) = started(|it| it).await;
         servers.change(absent).await;
         wait_of(&producer, 1).await;
