@@ -20,6 +20,7 @@ ENV = os.environ | {
     "PROPTEST_MAX_SHRINK_ITERS": "0",
     "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
     "RUST_BACKTRACE": "0",
+    "SWEEP": "all",
 }
 
 
