@@ -167,11 +167,15 @@ const fn at_the_end(tombstones: u64) -> &'static str {
     if tombstones == 0 { "zero" } else { TOMBSTONE }
 }
 
-/// The stages of codes that have cases outside of the matrix: waits for `max_in_flight`, and the table of
-/// responses.
-const BEYOND_THE_MATRIX: [(&str, &str); 2] = [
+/// The stages of codes that have cases outside of the matrix: waits for `max_in_flight`, the table of
+/// responses, and batches.
+const BEYOND_THE_MATRIX: [(&str, &str); 3] = [
     ("RMQ-C02", "Route (`NotSent`), Admission (`NotSent`)"),
     ("RMQ-C08", "Writing (`Refused` or `Unknown`), AwaitingResponse (`Refused` or `Unknown`)"),
+    (
+        "RMQ-C10",
+        "Route (`NotSent`), Admission (`NotSent`), and AwaitingResponse (`Unknown`) for a batch in flight",
+    ),
 ];
 const HEAD: &str = include_str!("head.md");
 const TOMBSTONE: &str = "one tombstone, until the late response or the end of `late_window`; then zero";
