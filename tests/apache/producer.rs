@@ -11,6 +11,7 @@ mod queue_selectors;
 mod refused;
 mod requests;
 mod round_trip;
+mod silent_head;
 mod topics;
 pub(crate) mod transaction_checks;
 mod transactions;

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{AutoBatch, Message, Producer};
-use rocketmq_transport::Command;
-use tokio::time::Instant;
+use futures_util::future::join_all;
+use rocketmq_client::{AutoBatch, Message, Producer, SendOptions};
+use rocketmq_transport::{Certainty, Command, RequestDeadline};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     producer::{
@@ -211,5 +212,54 @@ async fn a_slow_broker_gets_no_batch_without_keys_unless_it_denies_compaction() 
         // An unanswered question ends with the message that it was asked for.
         let questions = if matches!(settings, Reply::Silence) { 3 } else { 1 };
         assert_eq!(broker.count(TOPIC_SETTINGS), questions, "{way}: {settings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_broker_is_asked_although_the_first_dial_has_failed() {
+    // Broker a restarts in the first case, and stays down in the second.
+    for (route, address) in [(ONE_QUEUE, "a:1"), (TWO_BROKERS, "b:1")] {
+        // Each new producer begins at a random broker.
+        for way in [UNORDERED; 4].concat() {
+            let network = Network::default();
+            network.name_server(route);
+            let start = async {
+                sleep(300 * MS).await;
+                network.peer(address, |request, _| match request.code().0 {
+                    TOPIC_SETTINGS => Reply::Body(MS, "{}"),
+                    _ => Reply::Stored(1_600 * MS, 0),
+                });
+            };
+            let (producer, messages) = (producer(&network), messages("0 1 2 3"));
+            let (outcomes, ()) = tokio::join!(send_list(&producer, way, &messages), start);
+            assert!(outcomes.iter().all(Result::is_ok), "{way} at {address}: {outcomes:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_message_waits_for_the_head_beyond_its_own_deadline() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.always("a:1", Reply::Silence);
+    let (producer, began) = (producer(&network), Instant::now());
+    let send = async |timeout: Duration| {
+        let options = SendOptions::default().with_deadline(RequestDeadline::after(timeout));
+        producer.send_with(Message::new("orders", "x"), options).await.unwrap_err();
+        assert!(began.elapsed() <= timeout + 10 * MS, "{:?} of {timeout:?}", began.elapsed());
+    };
+    join_all([30_000, 28_000, 28_000].map(|millis| send(millis * MS))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_expires_behind_the_head_does_not_take_over_its_late_outcome() {
+    for way in UNORDERED {
+        let network = Network::default();
+        let broker = slow_broker(&network, 4_000 * MS, answer(16, "no permission"), |_, _| STORED);
+        let producer = producer(&network);
+        let outcomes = send_list(&producer, way, &messages("0 1 2")).await;
+        let certainties = Vec::from_iter(outcomes.iter().map(|it| it.as_ref().unwrap_err().certainty()));
+        assert_eq!(certainties, [Certainty::Unknown, Certainty::NotSent, Certainty::NotSent], "{way}");
+        assert_eq!(requests(&broker), ["0"], "{way}");
     }
 }

@@ -29,7 +29,7 @@ use crate::{
         },
         state::{
             ProducerState,
-            batch::{Batch, BatchEnd, BatchEntry, Origin},
+            batch::{Batch, BatchEnd, Origin},
             batcher::MAX_PERMIT_WAIT,
             in_flight::BatchPermit,
             keyless::is_keyless,
@@ -137,9 +137,13 @@ impl BatchTask {
         division: Division,
         mut end: BatchEnd,
     ) -> Vec<Sending<'a>> {
-        let Division { cause, queue, peer, alternative } = division;
-        let keyless = || rest.entries.iter().position(|entry| is_keyless(&entry.message));
-        let index = (cause == DivisionCause::Keyless).then(keyless).flatten().unwrap_or(0);
+        let Division { cause, queue, alternative } = division;
+        let began = Instant::now();
+        // The head is the message that expires first, so that the rest does not outwait its own deadlines.
+        let index = (0..rest.entries.len())
+            .filter(|index| cause == DivisionCause::Probe || is_keyless(&rest.entries[*index].message))
+            .min_by_key(|index| rest.entries[*index].deadline.remaining(began))
+            .unwrap_or(0);
         let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
         end.keys.remove(index);
         (head.first_queue, rest.first_queue) = (Some(queue.clone()), None);
@@ -155,8 +159,12 @@ impl BatchTask {
             result
         });
         let is_accepted = async {
-            sleep(deadline.remaining(Instant::now()) / QUESTION_DELAY_DIVISOR).await;
-            self.producer.keyless.ask(&self.producer.client, &peer, &queue).await
+            loop {
+                sleep(deadline.remaining(began) / QUESTION_DELAY_DIVISOR).await;
+                if let Some(is_accepted) = self.producer.keyless.ask(&self.producer.client, &queue).await {
+                    return is_accepted;
+                }
+            }
         };
         tokio::select! {
             biased;
@@ -169,20 +177,16 @@ impl BatchTask {
             }
         }
         let now = Instant::now();
-        let has_time = |entry: &BatchEntry| entry.deadline.remaining(now) > plan::MIN_REMAINING;
         match &end.result {
             // The rest follows its head, since the picked broker may store nothing at all.
             Ok(receipt) => rest.first_queue = Some(receipt.queue().clone()),
             Err(_) if end.is_rejected() => return self.separate(rest, end),
-            // Only the head's error says where the time of the expired messages went.
-            Err(_) if end.may_be_stored() && cause == DivisionCause::Keyless => {
-                rest.fail_except(&mut end, has_time)
-            }
-            // A probe's error is not true of the rest.
+            // Neither this error nor its late outcome is true of the rest.
             Err(_) if end.may_be_stored() => {}
             // The whole batch would have failed in the same way, except for messages that outlive the head.
             Err(_) => rest.fail_except(&mut end, |entry| {
-                deadline.remaining(now) <= plan::MIN_REMAINING && has_time(entry)
+                deadline.remaining(now) <= plan::MIN_REMAINING
+                    && entry.deadline.remaining(now) > plan::MIN_REMAINING
             }),
         }
         let expired = rest.entries.extract_if(.., |entry| is_late(entry, now)).collect();

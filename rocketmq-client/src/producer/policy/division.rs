@@ -3,8 +3,6 @@
 //! The send then ends without a request, and leaves a [`Division`] in its `Retries`. The batch's sender sends
 //! the *head*, usually one message, before the rest.
 
-use rocketmq_transport::Peer;
-
 use super::plan::Alternative;
 use crate::{
     message::{Message, queue::MessageQueue},
@@ -16,8 +14,6 @@ pub(crate) struct Division {
     pub(crate) cause: DivisionCause,
     /// The queue that was picked for the batch. The head has to try it first.
     pub(crate) queue: MessageQueue,
-    /// The address of that queue's broker.
-    pub(crate) peer: Peer,
     /// Whether another broker could take the batch.
     pub(crate) alternative: Alternative,
 }

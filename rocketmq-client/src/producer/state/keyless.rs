@@ -12,7 +12,7 @@ use rocketmq_transport::Peer;
 use tokio::sync::OnceCell;
 
 use crate::{
-    cluster::requests::optional::optional_call,
+    cluster::requests::optional::{is_unanswered, optional_call},
     core::ClientCore,
     error::operation::OperationError,
     message::{Message, queue::MessageQueue},
@@ -27,7 +27,7 @@ pub(crate) struct KeylessTopics(Mutex<BTreeMap<Arc<str>, BTreeMap<Arc<str>, Know
 #[derive(Default)]
 struct Knowledge {
     is_accepted: bool,
-    /// Set when the question for the topic's settings has ended, with or without an answer.
+    /// Set when the broker has answered, refused or ignored the question for the topic's settings.
     question: Arc<OnceCell<()>>,
 }
 
@@ -43,39 +43,51 @@ impl KeylessTopics {
     /// Records that `message` was sent alone, and stored in `queue`.
     pub(crate) fn record(&self, message: &Message, queue: &MessageQueue) {
         if is_keyless(message) && !self.is_accepted(queue.topic(), queue.broker()) {
-            self.update(queue, |known| known.is_accepted = true);
+            self.update(queue.topic(), queue.shared_broker(), |known| known.is_accepted = true);
         }
     }
 
-    /// Asks the broker of `queue`, at `peer`, whether the topic is compacted. Returns whether it is now known
-    /// to accept messages without keys. All callers share one question, which is not repeated. Cancel safe.
-    pub(crate) async fn ask(&self, client: &ClientCore, peer: &Peer, queue: &MessageQueue) -> bool {
-        let ask = || async {
-            if lacks_compaction(client, peer, queue.topic()).await {
-                self.update(queue, |known| known.is_accepted = true);
+    /// Whether a broker says that the topic of `queue` is not compacted. The first broker that can be reached
+    /// decides, beginning with that of `queue`. Returns `None` if there is none.
+    ///
+    /// All callers share one question to each broker. Cancel safe.
+    pub(crate) async fn ask(&self, client: &ClientCore, queue: &MessageQueue) -> Option<bool> {
+        let topic = queue.topic();
+        let mut brokers = client.routes.brokers(topic);
+        brokers.sort_by_key(|broker| *broker.name != *queue.broker());
+        for broker in brokers {
+            let ask = || async {
+                let is_accepted = lacks_compaction(client, &broker.peer, topic).await?;
+                self.update(topic, &broker.name, |known| known.is_accepted |= is_accepted);
+                Ok::<_, OperationError>(())
+            };
+            let question = self.update(topic, &broker.name, |known| Arc::clone(&known.question));
+            if question.get_or_try_init(ask).await.is_ok() {
+                return Some(self.is_accepted(topic, &broker.name));
             }
-        };
-        self.update(queue, |known| Arc::clone(&known.question)).get_or_init(ask).await;
-        self.is_accepted(queue.topic(), queue.broker())
+        }
+        None
     }
 
-    fn update<T>(&self, queue: &MessageQueue, change: impl FnOnce(&mut Knowledge) -> T) -> T {
+    fn update<T>(&self, topic: &str, broker: &Arc<str>, change: impl FnOnce(&mut Knowledge) -> T) -> T {
         let mut topics = self.0.lock();
         if topics.len() >= MAX_TOPICS {
             topics.clear();
         }
-        let brokers = topics.entry(queue.topic().into()).or_default();
-        change(brokers.entry(Arc::clone(queue.shared_broker())).or_default())
+        change(topics.entry(topic.into()).or_default().entry(Arc::clone(broker)).or_default())
     }
 }
 
-/// Whether the broker at `peer` clearly shows that `topic` is not compacted.
-async fn lacks_compaction(client: &ClientCore, peer: &Peer, topic: &str) -> bool {
+/// Whether the broker at `peer` clearly shows that `topic` is not compacted. Fails if the broker cannot be
+/// reached.
+async fn lacks_compaction(client: &ClientCore, peer: &Peer, topic: &str) -> Result<bool, OperationError> {
     let request = GetTopicConfig { topic: &client.routes.namespace().qualify(topic) };
     match operation::call(&client.transport, peer, &request, Bytes::new(), optional_call()).await {
-        Ok(settings) => matches!(settings, Ok(Some(settings)) if !settings.is_compacted()),
+        Ok(settings) => Ok(matches!(settings, Ok(Some(settings)) if !settings.is_compacted())),
         // A version that is too old for the request has no compaction either.
-        Err(error) => matches!(error, OperationError::Unsupported(_)),
+        Err(OperationError::Unsupported(_)) => Ok(true),
+        Err(error @ OperationError::Transport(_)) if !is_unanswered(&error) => Err(error),
+        Err(_) => Ok(false),
     }
 }
 
