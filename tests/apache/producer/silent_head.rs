@@ -21,7 +21,7 @@ async fn submit_behind_silent_head(
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);
     let client = relayed_client(cluster, move |mut header: Value| {
-        let mut seen = seen.lock().unwrap();
+        let mut seen = seen.lock().expect("no panic under the lock");
         match header["code"].as_i64() {
             Some(310) if header["extFields"]["m"] == "true" => seen.push("batch"),
             Some(310) if seen.is_empty() => {
@@ -40,7 +40,7 @@ async fn submit_behind_silent_head(
     let mut pending = Vec::new();
     for _ in 0..20 {
         // With a known route and only one thread, they all join one batch.
-        pending.push(producer.submit(Message::new(topic, "apples")).await.unwrap());
+        pending.push(producer.submit(Message::new(topic, "apples")).await.expect("an accepted message"));
     }
     (pending, requests)
 }

@@ -209,9 +209,7 @@ async fn a_slow_broker_gets_no_batch_without_keys_unless_it_denies_compaction() 
                 assert!(outcome.unwrap_err().to_string().contains("key is missing"), "{way}: {settings:?}");
             }
         }
-        // An unanswered question ends with the message that it was asked for.
-        let questions = if matches!(settings, Reply::Silence) { 3 } else { 1 };
-        assert_eq!(broker.count(TOPIC_SETTINGS), questions, "{way}: {settings:?}");
+        assert_eq!(broker.count(TOPIC_SETTINGS), 1, "{way}: {settings:?}");
     }
 }
 
@@ -243,12 +241,13 @@ async fn no_message_waits_for_the_head_beyond_its_own_deadline() {
     network.name_server(ONE_QUEUE);
     network.always("a:1", Reply::Silence);
     let (producer, began) = (producer(&network), Instant::now());
-    let send = async |timeout: Duration| {
+    let send = async |(message, timeout): (Message, Duration)| {
         let options = SendOptions::default().with_deadline(RequestDeadline::after(timeout));
-        producer.send_with(Message::new("orders", "x"), options).await.unwrap_err();
+        producer.send_with(message, options).await.unwrap_err();
         assert!(began.elapsed() <= timeout + 10 * MS, "{:?} of {timeout:?}", began.elapsed());
     };
-    join_all([30_000, 28_000, 28_000].map(|millis| send(millis * MS))).await;
+    let timeouts = [30_000, 28_000, 29_000].map(|millis| millis * MS);
+    join_all(messages("0 k1 2").into_iter().zip(timeouts).map(send)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,5 +260,47 @@ async fn a_message_that_expires_behind_the_head_does_not_take_over_its_late_outc
         let certainties = Vec::from_iter(outcomes.iter().map(|it| it.as_ref().unwrap_err().certainty()));
         assert_eq!(certainties, [Certainty::Unknown, Certainty::NotSent, Certainty::NotSent], "{way}");
         assert_eq!(requests(&broker), ["0"], "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_head_that_is_too_large_fails_alone() {
+    for way in &WAYS[1..] {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        network.peer("a:1", |request, _| match request.body().len() {
+            ..=4_096 => STORED,
+            _ => answer(13, "the message is illegal, maybe msg body or properties length not matched. msg body length limit 4096B"),
+        });
+        let messages = messages(&format!("{} 1 2 3", "x".repeat(5_000)));
+        let outcomes = send_list(&producer(&network), way, &messages).await;
+        assert_eq!(Vec::from_iter(outcomes.iter().map(Result::is_ok)), [false, true, true, true], "{way}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_broker_does_not_keep_the_question_from_another() {
+    // Each new producer begins at a random broker.
+    for way in [UNORDERED; 4].concat() {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        network.blackhole("a:1");
+        network.peer("b:1", |request, _| match request.code().0 {
+            TOPIC_SETTINGS => Reply::Body(MS, "{}"),
+            _ => Reply::Stored(1_000 * MS, 0),
+        });
+        let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3")).await;
+        assert!(outcomes.iter().all(Result::is_ok), "{way}: {outcomes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_question_that_ends_its_connection_is_not_repeated() {
+    for way in UNORDERED {
+        let network = Network::default();
+        let broker = slow_broker(&network, 500 * MS, Reply::Cut, |_, _| STORED);
+        let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3")).await;
+        assert!(outcomes.iter().all(Result::is_ok), "{way}: {outcomes:?}");
+        assert_eq!(broker.count(TOPIC_SETTINGS), 1, "{way}");
     }
 }

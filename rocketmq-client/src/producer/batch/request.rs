@@ -127,7 +127,7 @@ impl<'a> Sending<'a> {
     }
 }
 
-fn first_deadline(entries: &[BatchEntry]) -> RequestDeadline {
+pub(super) fn first_deadline(entries: &[BatchEntry]) -> RequestDeadline {
     let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
     limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never())
 }

@@ -194,8 +194,8 @@ async fn send_planned(
                 .options
                 .deadline
                 .get_or_insert(RequestDeadline::from(end.began, producer.settings.timeout));
-        } else if held_back > 0 && end.result.is_err() {
-            // The whole request would have failed in the same way.
+        } else if held_back > 0 && end.result.as_ref().is_err_and(|error| error.smaller_batch().is_none()) {
+            // The whole request would have failed in the same way, whereas one that is too large is split.
             part.end += held_back;
             end.result = end.result.map_err(SendError::into_batch);
         }

@@ -9,7 +9,7 @@
 //! 3. If a request is rejected, its messages are sent one by one.
 //! 4. The task's `Drop` marks the batch as finished.
 
-use std::{iter, pin::pin, sync::Arc};
+use std::{future::pending, iter, pin::pin, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -19,8 +19,12 @@ use tokio::{
 };
 use tracing::{Instrument, Span};
 
-use super::sending::{BatchSender, Sending, is_late};
+use super::{
+    request::first_deadline,
+    sending::{BatchSender, Sending, is_late},
+};
 use crate::{
+    message::queue::MessageQueue,
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind},
         policy::{
@@ -35,11 +39,14 @@ use crate::{
             keyless::is_keyless,
         },
     },
-    runtime::futures::{BoxFuture, boxed},
+    runtime::{
+        futures::{BoxFuture, boxed},
+        time::until,
+    },
 };
 
-/// The broker is asked for the topic's settings once a head without keys has used this fraction of its time.
-/// So a healthy broker gets no request for which the account may lack the permission.
+/// Brokers are asked for the topic's settings once a head without keys has used this fraction of its time. So
+/// a healthy cluster gets no request for which the account may lack the permission.
 const QUESTION_DELAY_DIVISOR: u32 = 30;
 
 /// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else
@@ -138,14 +145,9 @@ impl BatchTask {
         mut end: BatchEnd,
     ) -> Vec<Sending<'a>> {
         let Division { cause, queue, alternative } = division;
-        let began = Instant::now();
-        // The head is the message that expires first, so that the rest does not outwait its own deadlines.
-        let index = (0..rest.entries.len())
-            .filter(|index| cause == DivisionCause::Probe || is_keyless(&rest.entries[*index].message))
-            .min_by_key(|index| rest.entries[*index].deadline.remaining(began))
-            .unwrap_or(0);
+        let keyless = || rest.entries.iter().position(|entry| is_keyless(&entry.message));
+        let index = (cause == DivisionCause::Keyless).then(keyless).flatten().unwrap_or(0);
         let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
-        end.keys.remove(index);
         (head.first_queue, rest.first_queue) = (Some(queue.clone()), None);
         if cause == DivisionCause::Probe && alternative == Alternative::Available {
             // A probe can be slow, and the other broker can take the rest meanwhile.
@@ -158,24 +160,25 @@ impl BatchTask {
             head.deliver_outcome(end);
             result
         });
-        let is_accepted = async {
-            loop {
-                sleep(deadline.remaining(began) / QUESTION_DELAY_DIVISOR).await;
-                if let Some(is_accepted) = self.producer.keyless.ask(&self.producer.client, &queue).await {
-                    return is_accepted;
+        let pause = deadline.remaining(Instant::now()) / QUESTION_DELAY_DIVISOR;
+        let mut accepting =
+            pin!(self.producer.keyless.find_accepting(&self.producer.client, queue.topic(), pause));
+        end.result = loop {
+            let first = first_deadline(&rest.entries).at();
+            let expires_first = first.is_some_and(|first| deadline.at().is_none_or(|head| first < head));
+            tokio::select! {
+                biased;
+                result = &mut head_result => break result.map_err(SendError::into_batch),
+                _ = until(first, pending::<()>()), if expires_first => self.fail_late(&mut rest),
+                // After a slow head, the rest may not have the time for a response of its own.
+                broker = &mut accepting, if cause == DivisionCause::Keyless && !rest.entries.is_empty() => {
+                    rest.first_queue = Some(MessageQueue::new(queue.topic(), broker, queue.id()));
+                    _ = tokio::join!(head_result, self.send_all(vec![rest]));
+                    return Vec::new();
                 }
             }
         };
-        tokio::select! {
-            biased;
-            result = &mut head_result => end.result = result.map_err(SendError::into_batch),
-            // After a slow head, the rest may not have the time for a response of its own.
-            true = is_accepted, if cause == DivisionCause::Keyless => {
-                rest.first_queue = Some(queue);
-                _ = tokio::join!(head_result, self.send_all(vec![rest]));
-                return Vec::new();
-            }
-        }
+        end.keys = rest.entries.iter().filter_map(|entry| entry.id.as_deref().copied()).collect();
         let now = Instant::now();
         match &end.result {
             // The rest follows its head, since the picked broker may store nothing at all.
@@ -183,15 +186,23 @@ impl BatchTask {
             Err(_) if end.is_rejected() => return self.separate(rest, end),
             // Neither this error nor its late outcome is true of the rest.
             Err(_) if end.may_be_stored() => {}
+            // Only the head is too large.
+            Err(error) if error.smaller_batch().is_some() => {}
             // The whole batch would have failed in the same way, except for messages that outlive the head.
             Err(_) => rest.fail_except(&mut end, |entry| {
                 deadline.remaining(now) <= plan::MIN_REMAINING
                     && entry.deadline.remaining(now) > plan::MIN_REMAINING
             }),
         }
-        let expired = rest.entries.extract_if(.., |entry| is_late(entry, now)).collect();
-        self.sender().fail_unsent(expired, &SendErrorKind::DeadlineExpired);
+        self.fail_late(&mut rest);
         if rest.entries.is_empty() { Vec::new() } else { vec![rest] }
+    }
+
+    /// Fails the messages of `unsent` that have too little time left for a request.
+    fn fail_late(&self, unsent: &mut Sending<'_>) {
+        let now = Instant::now();
+        let late = unsent.entries.extract_if(.., |entry| is_late(entry, now)).collect();
+        self.sender().fail_unsent(late, &SendErrorKind::DeadlineExpired);
     }
 
     /// Waits until the batch is full, or its delay has passed and it has a permit.

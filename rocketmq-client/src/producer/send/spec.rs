@@ -165,7 +165,7 @@ impl<'p> SendSpec<'p> {
         // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have
         // enough for two more. It relies on the topic being of the same kind at all its brokers.
         let is_accepted = || match is_retry || self.first_broker.is_some() {
-            true => keyless.is_accepted_anywhere(topic),
+            true => keyless.any_accepting(topic).is_some(),
             false => keyless.is_accepted(topic, &latency.broker.name),
         };
         (self.divisibility == Divisibility::WithKeyless && !is_accepted()).then_some(DivisionCause::Keyless)

@@ -5,89 +5,111 @@
 //! single one, or has said that the topic is not compacted. That question needs a permission and a path past
 //! the proxy, so it only serves to shorten the wait for a slow single message.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::Peer;
-use tokio::sync::OnceCell;
+use rocketmq_transport::{CallOptions, Certainty, RequestDeadline};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use crate::{
-    cluster::requests::optional::{is_unanswered, optional_call},
+    address::broker::BrokerAddress,
+    cluster::{requests::optional::may_stay_unanswered, time_limit::MAX_SILENCE},
     core::ClientCore,
     error::operation::OperationError,
     message::{Message, queue::MessageQueue},
     protocol::{admin::topic_config::GetTopicConfig, operation},
-    runtime::sync::Mutex,
 };
 
-/// For each topic, what is known of its brokers.
-#[derive(Default)]
-pub(crate) struct KeylessTopics(Mutex<BTreeMap<Arc<str>, BTreeMap<Arc<str>, Knowledge>>>);
+/// For each topic, what is known of its brokers. Clones share that knowledge.
+#[derive(Clone, Default)]
+pub(crate) struct KeylessTopics(watch::Sender<BTreeMap<Arc<str>, Brokers>>);
 
-#[derive(Default)]
-struct Knowledge {
-    is_accepted: bool,
-    /// Set when the broker has answered, refused or ignored the question for the topic's settings.
-    question: Arc<OnceCell<()>>,
+type Brokers = BTreeMap<Arc<str>, Knowledge>;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Knowledge {
+    #[default]
+    NotAsked,
+    /// The question is in flight, or has not had the answer that the topic is not compacted.
+    Asked,
+    Accepts,
 }
 
 impl KeylessTopics {
     pub(crate) fn is_accepted(&self, topic: &str, broker: &str) -> bool {
-        self.0.lock().get(topic).and_then(|brokers| brokers.get(broker)).is_some_and(|it| it.is_accepted)
+        self.0.borrow().get(topic).and_then(|brokers| brokers.get(broker)) == Some(&Knowledge::Accepts)
     }
 
-    pub(crate) fn is_accepted_anywhere(&self, topic: &str) -> bool {
-        self.0.lock().get(topic).is_some_and(|brokers| brokers.values().any(|it| it.is_accepted))
+    /// A broker that accepts the messages of `topic`.
+    pub(crate) fn any_accepting(&self, topic: &str) -> Option<Arc<str>> {
+        let topics = self.0.borrow();
+        let (broker, _) = topics.get(topic)?.iter().find(|(_, known)| **known == Knowledge::Accepts)?;
+        Some(Arc::clone(broker))
     }
 
     /// Records that `message` was sent alone, and stored in `queue`.
     pub(crate) fn record(&self, message: &Message, queue: &MessageQueue) {
         if is_keyless(message) && !self.is_accepted(queue.topic(), queue.broker()) {
-            self.update(queue.topic(), queue.shared_broker(), |known| known.is_accepted = true);
+            self.set(queue.topic(), queue.shared_broker(), Knowledge::Accepts);
         }
     }
 
-    /// Whether a broker says that the topic of `queue` is not compacted. The first broker that can be reached
-    /// decides, beginning with that of `queue`. Returns `None` if there is none.
-    ///
-    /// All callers share one question to each broker. Cancel safe.
-    pub(crate) async fn ask(&self, client: &ClientCore, queue: &MessageQueue) -> Option<bool> {
-        let topic = queue.topic();
-        let mut brokers = client.routes.brokers(topic);
-        brokers.sort_by_key(|broker| *broker.name != *queue.broker());
-        for broker in brokers {
-            let ask = || async {
-                let is_accepted = lacks_compaction(client, &broker.peer, topic).await?;
-                self.update(topic, &broker.name, |known| known.is_accepted |= is_accepted);
-                Ok::<_, OperationError>(())
-            };
-            let question = self.update(topic, &broker.name, |known| Arc::clone(&known.question));
-            if question.get_or_try_init(ask).await.is_ok() {
-                return Some(self.is_accepted(topic, &broker.name));
+    /// Waits until a broker is known to accept the messages of `topic`. After each `pause`, asks those that
+    /// no question has reached yet. Cancel safe: the questions go on.
+    pub(crate) async fn find_accepting(&self, client: &ClientCore, topic: &str, pause: Duration) -> Arc<str> {
+        sleep(pause).await;
+        let mut changes = self.0.subscribe();
+        loop {
+            if let Some(broker) = self.any_accepting(topic) {
+                return broker;
             }
+            client.routes.brokers(topic).into_iter().for_each(|broker| self.ask(client, topic, broker));
+            _ = timeout(pause, changes.changed()).await;
         }
-        None
     }
 
-    fn update<T>(&self, topic: &str, broker: &Arc<str>, change: impl FnOnce(&mut Knowledge) -> T) -> T {
-        let mut topics = self.0.lock();
-        if topics.len() >= MAX_TOPICS {
-            topics.clear();
+    /// Asks `broker` for the settings of `topic` in a task, unless it has been asked before.
+    fn ask(&self, client: &ClientCore, topic: &str, broker: BrokerAddress) {
+        if self.set(topic, &broker.name, Knowledge::Asked) != Knowledge::NotAsked {
+            return;
         }
-        change(topics.entry(topic.into()).or_default().entry(Arc::clone(broker)).or_default())
+        let (this, transport, topic) = (self.clone(), client.transport.clone(), topic.to_owned());
+        let qualified = client.routes.namespace().qualify(&topic).into_owned();
+        client.tasks.spawn(async move {
+            let request = GetTopicConfig { topic: &qualified };
+            let options = may_stay_unanswered(CallOptions::from(RequestDeadline::after(MAX_SILENCE)));
+            let known = match operation::call(&transport, &broker.peer, &request, Bytes::new(), options).await
+            {
+                Ok(Ok(Some(settings))) if !settings.is_compacted() => Knowledge::Accepts,
+                // A version that is too old for the request has no compaction either.
+                Err(OperationError::Unsupported(_)) => Knowledge::Accepts,
+                Err(OperationError::Transport(error)) if error.certainty() != Certainty::Unknown => {
+                    Knowledge::NotAsked
+                }
+                _ => Knowledge::Asked,
+            };
+            this.set(&topic, &broker.name, known);
+        });
     }
-}
 
-/// Whether the broker at `peer` clearly shows that `topic` is not compacted. Fails if the broker cannot be
-/// reached.
-async fn lacks_compaction(client: &ClientCore, peer: &Peer, topic: &str) -> Result<bool, OperationError> {
-    let request = GetTopicConfig { topic: &client.routes.namespace().qualify(topic) };
-    match operation::call(&client.transport, peer, &request, Bytes::new(), optional_call()).await {
-        Ok(settings) => Ok(matches!(settings, Ok(Some(settings)) if !settings.is_compacted())),
-        // A version that is too old for the request has no compaction either.
-        Err(OperationError::Unsupported(_)) => Ok(true),
-        Err(error @ OperationError::Transport(_)) if !is_unanswered(&error) => Err(error),
-        Err(_) => Ok(false),
+    /// Returns the earlier state. [`Knowledge::Accepts`] is final, and only that state wakes waiters.
+    fn set(&self, topic: &str, broker: &Arc<str>, new: Knowledge) -> Knowledge {
+        let mut old = Knowledge::NotAsked;
+        self.0.send_if_modified(|topics| {
+            if topics.len() >= MAX_TOPICS {
+                topics.clear();
+            }
+            let known = topics.entry(topic.into()).or_default().entry(Arc::clone(broker)).or_default();
+            old = *known;
+            if old != Knowledge::Accepts {
+                *known = new;
+            }
+            new == Knowledge::Accepts
+        });
+        old
     }
 }
 
