@@ -304,3 +304,41 @@ async fn a_question_that_ends_its_connection_is_not_repeated() {
         assert_eq!(broker.count(TOPIC_SETTINGS), 1, "{way}");
     }
 }
+
+/// Sends a first batch to a broker that takes 500 ms, beside one that answers the question sooner.
+async fn send_beside(way: &str, settings: &'static str, other: Reply) -> (Vec<bool>, [Scripted; 2]) {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    let first = network.peer("a:1", move |request, _| match request.code().0 {
+        TOPIC_SETTINGS => Reply::Body(MS, "{}"),
+        _ => other,
+    });
+    let slow = network.peer("b:1", move |request, number| match compacted(request, number) {
+        _ if request.code().0 == TOPIC_SETTINGS => Reply::Body(5 * MS, settings),
+        Reply::Answer(_, code, remark) if settings != "{}" => Reply::Answer(500 * MS, code, remark),
+        _ => Reply::Stored(500 * MS, 0),
+    });
+    let outcomes = send_list(&producer(&network), way, &messages("0 1 2 3")).await;
+    (Vec::from_iter(outcomes.iter().map(Result::is_ok)), [first, slow])
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_does_not_leave_its_head_for_the_broker_that_answers_first() {
+    let mut counts = Vec::new();
+    // Each new producer begins at a random broker.
+    for way in [UNORDERED; 4].concat() {
+        let (stored, [silent, _]) = send_beside(way, "{}", Reply::Silence).await;
+        assert_eq!(stored, [true; 4], "{way}");
+        counts.push(silent.count(SEND));
+    }
+    assert!(counts.contains(&0) && !counts.contains(&1), "{counts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_has_reported_compaction_gets_no_batch_on_the_word_of_another() {
+    for way in [UNORDERED; 4].concat() {
+        let busy = Reply::Answer(200 * MS, 2, "busy");
+        let (stored, _) = send_beside(way, r#"{"attributes":{"cleanup.policy":"COMPACTION"}}"#, busy).await;
+        assert_eq!(stored, [false; 4], "{way}");
+    }
+}

@@ -24,7 +24,6 @@ use super::{
     sending::{BatchSender, Sending, is_late},
 };
 use crate::{
-    message::queue::MessageQueue,
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind},
         policy::{
@@ -161,8 +160,7 @@ impl BatchTask {
             result
         });
         let pause = deadline.remaining(Instant::now()) / QUESTION_DELAY_DIVISOR;
-        let mut accepting =
-            pin!(self.producer.keyless.find_accepting(&self.producer.client, queue.topic(), pause));
+        let mut accepted = pin!(self.producer.keyless.until_accepted(&self.producer.client, &queue, pause));
         end.result = loop {
             let first = first_deadline(&rest.entries).at();
             let expires_first = first.is_some_and(|first| deadline.at().is_none_or(|head| first < head));
@@ -171,8 +169,8 @@ impl BatchTask {
                 result = &mut head_result => break result.map_err(SendError::into_batch),
                 _ = until(first, pending::<()>()), if expires_first => self.fail_late(&mut rest),
                 // After a slow head, the rest may not have the time for a response of its own.
-                broker = &mut accepting, if cause == DivisionCause::Keyless && !rest.entries.is_empty() => {
-                    rest.first_queue = Some(MessageQueue::new(queue.topic(), broker, queue.id()));
+                () = &mut accepted, if cause == DivisionCause::Keyless && !rest.entries.is_empty() => {
+                    rest.first_queue = Some(queue.clone());
                     _ = tokio::join!(head_result, self.send_all(vec![rest]));
                     return Vec::new();
                 }

@@ -164,9 +164,10 @@ impl<'p> SendSpec<'p> {
         let (keyless, topic) = (&self.producer.keyless, self.message.topic());
         // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have
         // enough for two more. It relies on the topic being of the same kind at all its brokers.
-        let is_accepted = || match is_retry || self.first_broker.is_some() {
-            true => keyless.any_accepting(topic).is_some(),
-            false => keyless.is_accepted(topic, &latency.broker.name),
+        let has_spent_time = is_retry || self.first_broker.is_some();
+        let is_accepted = || {
+            keyless.is_accepted(topic, &latency.broker.name)
+                || has_spent_time && keyless.is_accepted_anywhere(topic)
         };
         (self.divisibility == Divisibility::WithKeyless && !is_accepted()).then_some(DivisionCause::Keyless)
     }

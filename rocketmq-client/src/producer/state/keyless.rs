@@ -25,29 +25,30 @@ use crate::{
 
 /// For each topic, what is known of its brokers. Clones share that knowledge.
 #[derive(Clone, Default)]
-pub(crate) struct KeylessTopics(watch::Sender<BTreeMap<Arc<str>, Brokers>>);
+pub(crate) struct KeylessTopics(watch::Sender<Topics>);
 
-type Brokers = BTreeMap<Arc<str>, Knowledge>;
+type Topics = BTreeMap<Arc<str>, BTreeMap<Arc<str>, Knowledge>>;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Knowledge {
     #[default]
     NotAsked,
-    /// The question is in flight, or has not had the answer that the topic is not compacted.
+    /// The question is in flight, or has had no clear answer.
     Asked,
+    Compacted,
     Accepts,
 }
 
 impl KeylessTopics {
     pub(crate) fn is_accepted(&self, topic: &str, broker: &str) -> bool {
-        self.0.borrow().get(topic).and_then(|brokers| brokers.get(broker)) == Some(&Knowledge::Accepts)
+        accepts(&self.0.borrow(), topic, broker)
     }
 
-    /// A broker that accepts the messages of `topic`.
-    pub(crate) fn any_accepting(&self, topic: &str) -> Option<Arc<str>> {
+    /// Whether a broker accepts the messages of `topic`, and none has said that it is compacted.
+    pub(crate) fn is_accepted_anywhere(&self, topic: &str) -> bool {
         let topics = self.0.borrow();
-        let (broker, _) = topics.get(topic)?.iter().find(|(_, known)| **known == Knowledge::Accepts)?;
-        Some(Arc::clone(broker))
+        let has = |state| topics.get(topic).is_some_and(|brokers| brokers.values().any(|it| *it == state));
+        has(Knowledge::Accepts) && !has(Knowledge::Compacted)
     }
 
     /// Records that `message` was sent alone, and stored in `queue`.
@@ -57,17 +58,20 @@ impl KeylessTopics {
         }
     }
 
-    /// Waits until a broker is known to accept the messages of `topic`. After each `pause`, asks those that
-    /// no question has reached yet. Cancel safe: the questions go on.
-    pub(crate) async fn find_accepting(&self, client: &ClientCore, topic: &str, pause: Duration) -> Arc<str> {
+    /// Waits until the broker of `queue` accepts the topic's messages. After each `pause`, asks the brokers
+    /// that no question has reached yet. If that broker has not answered one pause later, it is enough that
+    /// the messages [are accepted anywhere](Self::is_accepted_anywhere). Cancel safe: the questions go on.
+    pub(crate) async fn until_accepted(&self, client: &ClientCore, queue: &MessageQueue, pause: Duration) {
+        let topic = queue.topic();
         sleep(pause).await;
         let mut changes = self.0.subscribe();
         loop {
-            if let Some(broker) = self.any_accepting(topic) {
-                return broker;
-            }
             client.routes.brokers(topic).into_iter().for_each(|broker| self.ask(client, topic, broker));
-            _ = timeout(pause, changes.changed()).await;
+            let accepted = changes.wait_for(|topics| accepts(topics, topic, queue.broker()));
+            let is_accepted = timeout(pause, accepted).await.is_ok();
+            if is_accepted || self.is_accepted_anywhere(topic) {
+                return;
+            }
         }
     }
 
@@ -83,7 +87,8 @@ impl KeylessTopics {
             let options = may_stay_unanswered(CallOptions::from(RequestDeadline::after(MAX_SILENCE)));
             let known = match operation::call(&transport, &broker.peer, &request, Bytes::new(), options).await
             {
-                Ok(Ok(Some(settings))) if !settings.is_compacted() => Knowledge::Accepts,
+                Ok(Ok(Some(settings))) if settings.is_compacted() => Knowledge::Compacted,
+                Ok(Ok(Some(_))) => Knowledge::Accepts,
                 // A version that is too old for the request has no compaction either.
                 Err(OperationError::Unsupported(_)) => Knowledge::Accepts,
                 Err(OperationError::Transport(error)) if error.certainty() != Certainty::Unknown => {
@@ -95,7 +100,7 @@ impl KeylessTopics {
         });
     }
 
-    /// Returns the earlier state. [`Knowledge::Accepts`] is final, and only that state wakes waiters.
+    /// Returns the earlier state. An answer is replaced only by [`Knowledge::Accepts`], which wakes waiters.
     fn set(&self, topic: &str, broker: &Arc<str>, new: Knowledge) -> Knowledge {
         let mut old = Knowledge::NotAsked;
         self.0.send_if_modified(|topics| {
@@ -104,13 +109,17 @@ impl KeylessTopics {
             }
             let known = topics.entry(topic.into()).or_default().entry(Arc::clone(broker)).or_default();
             old = *known;
-            if old != Knowledge::Accepts {
+            if new == Knowledge::Accepts || matches!(old, Knowledge::NotAsked | Knowledge::Asked) {
                 *known = new;
             }
             new == Knowledge::Accepts
         });
         old
     }
+}
+
+fn accepts(topics: &Topics, topic: &str, broker: &str) -> bool {
+    topics.get(topic).and_then(|brokers| brokers.get(broker)) == Some(&Knowledge::Accepts)
 }
 
 /// Whether a compacted topic would not deliver `message`. A sharding key does not count.
