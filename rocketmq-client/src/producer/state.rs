@@ -8,6 +8,7 @@ pub(super) mod keyless;
 pub(super) mod permits;
 pub(super) mod sharding_keys;
 mod size_limit;
+mod topic_table;
 pub(super) mod window;
 
 use std::{sync::Arc, time::Duration};

@@ -1,10 +1,10 @@
 //! A broker refuses a single message without keys for a compacted topic. Within a batch, it confirms such a
 //! message and never delivers it.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use futures_util::future::join_all;
-use rocketmq_client::{AutoBatch, Message, Producer, SendOptions};
+use rocketmq_client::{AutoBatch, BatchLimits, Message, Producer, SendOptions};
 use rocketmq_transport::{Certainty, Command, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +17,7 @@ use crate::{
         network::{
             MS, Network, ONE_QUEUE, Reply, SEND, STORED, Scripted, TOPIC_SETTINGS, TWO_BROKERS, answer,
         },
-        values::V5_5_0,
+        values::{MINUTE, V5_5_0},
     },
 };
 
@@ -341,4 +341,41 @@ async fn a_broker_that_has_reported_compaction_gets_no_batch_on_the_word_of_anot
         let (stored, _) = send_beside(way, r#"{"attributes":{"cleanup.policy":"COMPACTION"}}"#, busy).await;
         assert_eq!(stored, [false; 4], "{way}");
     }
+}
+
+/// Sends two messages without keys to each of the `topics`, and returns how many of the lists were divided.
+async fn divided_lists(producer: &Producer, topics: Range<usize>) -> usize {
+    let mut divided = 0;
+    for topic in topics {
+        let messages = ["0", "1"].map(|body| Message::new(format!("topic-{topic}"), body));
+        let sent = producer.send_batches(&messages, BatchLimits::default(), SendOptions::default()).await;
+        divided += sent.expect("valid messages").len() - 1;
+    }
+    divided
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_whose_topics_come_and_go_forgets_the_unused_ones() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.always("a:1", STORED);
+    let producer = producer(&network);
+    assert_eq!(divided_lists(&producer, 0..10).await, 10);
+    sleep(70 * MINUTE).await;
+    assert_eq!(divided_lists(&producer, 10..100).await, 90);
+    assert_eq!(divided_lists(&producer, 0..10).await, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_forgets_neither_its_usual_topics_nor_those_in_recent_use() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.always("a:1", STORED);
+    let producer = producer(&network);
+    assert_eq!(divided_lists(&producer, 0..64).await, 64);
+    sleep(70 * MINUTE).await;
+    assert_eq!(divided_lists(&producer, 0..64).await, 0);
+    sleep(30 * MINUTE).await;
+    assert_eq!(divided_lists(&producer, 64..150).await, 86);
+    assert_eq!(divided_lists(&producer, 0..150).await, 0);
 }

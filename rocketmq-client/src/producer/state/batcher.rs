@@ -9,7 +9,7 @@
 //! batch's lock.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
     iter,
     sync::{Arc, Weak},
     time::Duration,
@@ -28,6 +28,7 @@ use super::{
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
+    topic_table::TopicTable,
     window::{ChargedTo, FullWindow, LinkWindow, TopicUsage, WaitPlaces},
 };
 use crate::{
@@ -136,18 +137,10 @@ pub(crate) struct Batcher {
 }
 
 struct BatcherState {
-    topics: TopicTable,
+    topics: TopicTable<TopicBatches>,
     submitted: Submitted,
     /// Limits unfinished submitted bytes to what the brokers can store in time.
     window: LinkWindow,
-}
-
-/// The batches by topic. Idle topics are evicted whenever the table has doubled in size.
-#[derive(Default)]
-struct TopicTable {
-    by_name: BTreeMap<Arc<str>, TopicBatches>,
-    /// The number of topics that survived the last eviction.
-    kept: usize,
 }
 
 /// Tracks the submitted batches for `flush`.
@@ -254,7 +247,9 @@ impl Batcher {
         let BatcherState { topics, submitted, .. } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(entry.message.topic()) {
             Some(topic) => topic,
-            None if validate::topic(entry.message.topic()).is_ok() => topics.add(entry.message.topic()),
+            None if validate::topic(entry.message.topic()).is_ok() => {
+                topics.add_batches(entry.message.topic())
+            }
             None => return Err(Box::new(entry)),
         };
         Ok(self.join_open(topic, submitted, entry, Joining::Sent, Some(runtime)))
@@ -272,7 +267,7 @@ impl Batcher {
         let BatcherState { topics, submitted, window, .. } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(entry.message.topic()) {
             Some(topic) => topic,
-            None => topics.add(entry.message.topic()),
+            None => topics.add_batches(entry.message.topic()),
         };
         match window.admit(&topic.usage, entry.charge, places, entry.began) {
             Ok(charged_to) => window.add(&mut topic.usage, entry.charge, charged_to),
@@ -334,7 +329,7 @@ impl Batcher {
         let BatcherState { topics, submitted, window } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(queue.topic()) {
             Some(topic) => topic,
-            None => topics.add(queue.topic()),
+            None => topics.add_batches(queue.topic()),
         };
         let charge = entry.charge;
         let known = topic.ordered.get_mut(queue);
@@ -565,23 +560,18 @@ impl Batcher {
         let topics = &mut self.state.lock().topics;
         match topics.by_name.get_mut(name) {
             Some(topic) => change(topic),
-            None => change(topics.add(name)),
+            None => change(topics.add_batches(name)),
         }
     }
 }
 
-impl TopicTable {
-    #[cold]
-    fn add(&mut self, name: &str) -> &mut TopicBatches {
-        if self.by_name.len() >= MIN_TOPICS.max(2 * self.kept) {
+impl TopicTable<TopicBatches> {
+    fn add_batches(&mut self, name: &str) -> &mut TopicBatches {
+        self.add(name, |_, it| {
             // Each live batch holds a clone of its topic's `in_flight`.
-            let has_batches = |topic: &TopicBatches| Arc::strong_count(&topic.in_flight) > 1;
-            self.by_name.retain(|_, it| {
-                has_batches(it) || it.usage.is_in_use() || !it.ordered.is_empty() || it.keys.has_paused()
-            });
-            self.kept = self.by_name.len();
-        }
-        self.by_name.entry(name.into()).or_default()
+            let has_batches = Arc::strong_count(&it.in_flight) > 1;
+            has_batches || it.usage.is_in_use() || !it.ordered.is_empty() || it.keys.has_paused()
+        })
     }
 }
 
@@ -602,19 +592,17 @@ impl Submitted {
 pub(crate) const MAX_PERMIT_WAIT: Duration = Duration::from_millis(20);
 /// The number of permits in [`Batcher::requests`].
 const MAX_SUBMITTED_REQUESTS: usize = 128;
-/// The table size below which idle topics are not evicted.
-const MIN_TOPICS: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::topic_table::MIN_TOPICS, *};
 
     #[test]
     fn topics_without_batches_are_forgotten() {
         let mut topics = TopicTable::default();
-        let _of_a_batch = Arc::clone(&topics.add("busy").in_flight);
+        let _of_a_batch = Arc::clone(&topics.add_batches("busy").in_flight);
         for number in 0..10_000 {
-            topics.add(&number.to_string());
+            topics.add_batches(&number.to_string());
         }
         assert!(topics.by_name.len() <= MIN_TOPICS && topics.by_name.contains_key("busy"));
     }

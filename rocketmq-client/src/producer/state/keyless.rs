@@ -14,9 +14,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::topic_table::TopicTable;
 use crate::{
     address::broker::BrokerAddress,
-    cluster::{requests::optional::may_stay_unanswered, time_limit::MAX_SILENCE},
+    cluster::{requests::optional::may_stay_unanswered, routes::Routes, time_limit::MAX_SILENCE},
     core::ClientCore,
     error::operation::OperationError,
     message::{Message, queue::MessageQueue},
@@ -24,10 +25,14 @@ use crate::{
 };
 
 /// For each topic, what is known of its brokers. Clones share that knowledge.
-#[derive(Clone, Default)]
-pub(crate) struct KeylessTopics(watch::Sender<Topics>);
+#[derive(Clone)]
+pub(crate) struct KeylessTopics {
+    topics: watch::Sender<Topics>,
+    /// A topic counts as in use while its route is cached. A forgotten topic costs one more request.
+    routes: Routes,
+}
 
-type Topics = BTreeMap<Arc<str>, BTreeMap<Arc<str>, Knowledge>>;
+type Topics = TopicTable<BTreeMap<Arc<str>, Knowledge>>;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Knowledge {
@@ -40,14 +45,19 @@ enum Knowledge {
 }
 
 impl KeylessTopics {
+    pub(crate) fn new(routes: Routes) -> Self {
+        Self { topics: watch::Sender::default(), routes }
+    }
+
     pub(crate) fn is_accepted(&self, topic: &str, broker: &str) -> bool {
-        accepts(&self.0.borrow(), topic, broker)
+        accepts(&self.topics.borrow(), topic, broker)
     }
 
     /// Whether a broker accepts the messages of `topic`, and none has said that it is compacted.
     pub(crate) fn is_accepted_anywhere(&self, topic: &str) -> bool {
-        let topics = self.0.borrow();
-        let has = |state| topics.get(topic).is_some_and(|brokers| brokers.values().any(|it| *it == state));
+        let topics = self.topics.borrow();
+        let has =
+            |state| topics.by_name.get(topic).is_some_and(|brokers| brokers.values().any(|it| *it == state));
         has(Knowledge::Accepts) && !has(Knowledge::Compacted)
     }
 
@@ -64,7 +74,7 @@ impl KeylessTopics {
     pub(crate) async fn until_accepted(&self, client: &ClientCore, queue: &MessageQueue, pause: Duration) {
         let topic = queue.topic();
         sleep(pause).await;
-        let mut changes = self.0.subscribe();
+        let mut changes = self.topics.subscribe();
         loop {
             client.routes.brokers(topic).into_iter().for_each(|broker| self.ask(client, topic, broker));
             let accepted = changes.wait_for(|topics| accepts(topics, topic, queue.broker()));
@@ -103,11 +113,12 @@ impl KeylessTopics {
     /// Returns the earlier state. An answer is replaced only by [`Knowledge::Accepts`], which wakes waiters.
     fn set(&self, topic: &str, broker: &Arc<str>, new: Knowledge) -> Knowledge {
         let mut old = Knowledge::NotAsked;
-        self.0.send_if_modified(|topics| {
-            if topics.len() >= MAX_TOPICS {
-                topics.clear();
-            }
-            let known = topics.entry(topic.into()).or_default().entry(Arc::clone(broker)).or_default();
+        self.topics.send_if_modified(|topics| {
+            let brokers = match topics.by_name.get_mut(topic) {
+                Some(brokers) => brokers,
+                None => topics.add(topic, |topic, _| self.routes.cached_whole(topic).is_some()),
+            };
+            let known = brokers.entry(Arc::clone(broker)).or_default();
             old = *known;
             if new == Knowledge::Accepts || matches!(old, Knowledge::NotAsked | Knowledge::Asked) {
                 *known = new;
@@ -119,13 +130,10 @@ impl KeylessTopics {
 }
 
 fn accepts(topics: &Topics, topic: &str, broker: &str) -> bool {
-    topics.get(topic).and_then(|brokers| brokers.get(broker)) == Some(&Knowledge::Accepts)
+    topics.by_name.get(topic).and_then(|brokers| brokers.get(broker)) == Some(&Knowledge::Accepts)
 }
 
 /// Whether a compacted topic would not deliver `message`. A sharding key does not count.
 pub(crate) fn is_keyless(message: &Message) -> bool {
     message.keys().iter().all(|key| key.trim().is_empty())
 }
-
-/// Bounds the memory of a producer whose topics come and go. A forgotten topic costs one more request.
-const MAX_TOPICS: usize = 16_384;

@@ -34,6 +34,6 @@ pub(crate) const SMALL_FETCHED_BYTES: f64 = 10_000.0;
 /// owner refetches the old owner's buffer, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 
-/// The allowed heap growth in bytes. Two per-topic tables grow until they reach their caps: a producer's
-/// batches (115 KiB) and its metrics (32 KiB).
+/// The allowed heap growth in bytes. Three per-topic tables of a producer grow until they evict topics: its
+/// batches (115 KiB), its metrics (32 KiB), and the brokers that accept messages without keys (90 KiB).
 pub(crate) const HEAP_GROWTH: i64 = 256 << 10;
