@@ -362,7 +362,7 @@ async fn a_producer_whose_topics_come_and_go_forgets_the_unused_ones() {
     let producer = producer(&network);
     assert_eq!(divided_lists(&producer, 0..10).await, 10);
     sleep(70 * MINUTE).await;
-    assert_eq!(divided_lists(&producer, 10..100).await, 90);
+    assert_eq!(divided_lists(&producer, 10..260).await, 250);
     assert_eq!(divided_lists(&producer, 0..10).await, 10);
 }
 
@@ -372,10 +372,10 @@ async fn a_producer_forgets_neither_its_usual_topics_nor_those_in_recent_use() {
     network.name_server(ONE_QUEUE);
     network.always("a:1", STORED);
     let producer = producer(&network);
-    assert_eq!(divided_lists(&producer, 0..64).await, 64);
+    assert_eq!(divided_lists(&producer, 0..256).await, 256);
     sleep(70 * MINUTE).await;
-    assert_eq!(divided_lists(&producer, 0..64).await, 0);
+    assert_eq!(divided_lists(&producer, 0..256).await, 0);
     sleep(30 * MINUTE).await;
-    assert_eq!(divided_lists(&producer, 64..150).await, 86);
-    assert_eq!(divided_lists(&producer, 0..150).await, 0);
+    assert_eq!(divided_lists(&producer, 256..260).await, 4);
+    assert_eq!(divided_lists(&producer, 0..260).await, 0);
 }

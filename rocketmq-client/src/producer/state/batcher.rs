@@ -137,7 +137,7 @@ pub(crate) struct Batcher {
 }
 
 struct BatcherState {
-    topics: TopicTable<TopicBatches>,
+    topics: TopicTable<TopicBatches, MIN_TOPICS>,
     submitted: Submitted,
     /// Limits unfinished submitted bytes to what the brokers can store in time.
     window: LinkWindow,
@@ -565,7 +565,7 @@ impl Batcher {
     }
 }
 
-impl TopicTable<TopicBatches> {
+impl TopicTable<TopicBatches, MIN_TOPICS> {
     fn add_batches(&mut self, name: &str) -> &mut TopicBatches {
         self.add(name, |_, it| {
             // Each live batch holds a clone of its topic's `in_flight`.
@@ -592,10 +592,12 @@ impl Submitted {
 pub(crate) const MAX_PERMIT_WAIT: Duration = Duration::from_millis(20);
 /// The number of permits in [`Batcher::requests`].
 const MAX_SUBMITTED_REQUESTS: usize = 128;
+/// The table size below which idle topics are not evicted.
+const MIN_TOPICS: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::{super::topic_table::MIN_TOPICS, *};
+    use super::*;
 
     #[test]
     fn topics_without_batches_are_forgotten() {

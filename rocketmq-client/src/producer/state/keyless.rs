@@ -28,11 +28,11 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct KeylessTopics {
     topics: watch::Sender<Topics>,
-    /// A topic counts as in use while its route is cached. A forgotten topic costs one more request.
+    /// A topic counts as in use while its route is cached.
     routes: Routes,
 }
 
-type Topics = TopicTable<BTreeMap<Arc<str>, Knowledge>>;
+type Topics = TopicTable<BTreeMap<Arc<str>, Knowledge>, MIN_TOPICS>;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Knowledge {
@@ -137,3 +137,7 @@ fn accepts(topics: &Topics, topic: &str, broker: &str) -> bool {
 pub(crate) fn is_keyless(message: &Message) -> bool {
     message.keys().iter().all(|key| key.trim().is_empty())
 }
+
+/// A producer with this many topics forgets none, however rarely it uses them. A forgotten topic costs one
+/// more round trip, and a remembered one about 300 bytes.
+const MIN_TOPICS: usize = 256;

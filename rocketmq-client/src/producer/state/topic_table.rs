@@ -2,16 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-/// A map from topic names. Idle topics are evicted whenever it has doubled in size.
+/// A map from topic names. Idle topics are evicted whenever it has doubled in size, but only once it has
+/// `MIN_TOPICS`.
 #[derive(Default)]
-pub(super) struct TopicTable<T> {
+pub(super) struct TopicTable<T, const MIN_TOPICS: usize> {
     /// Topics must be inserted with [`add`](Self::add).
     pub(super) by_name: BTreeMap<Arc<str>, T>,
     /// The number of topics that survived the last eviction.
     kept: usize,
 }
 
-impl<T: Default> TopicTable<T> {
+impl<T: Default, const MIN_TOPICS: usize> TopicTable<T, MIN_TOPICS> {
     /// Adds the topic `name`. If an eviction is due, only the topics for which `is_in_use` holds stay.
     #[cold]
     pub(super) fn add(&mut self, name: &str, is_in_use: impl Fn(&str, &T) -> bool) -> &mut T {
@@ -22,6 +23,3 @@ impl<T: Default> TopicTable<T> {
         self.by_name.entry(name.into()).or_default()
     }
 }
-
-/// The table size below which idle topics are not evicted.
-pub(super) const MIN_TOPICS: usize = 64;
