@@ -195,6 +195,12 @@ impl ClientCore {
         self.registration.subscriptions.remove(subscription);
     }
 
+    /// Like [`unsubscribe`](Self::unsubscribe), but waits until `deadline` for the consumer's heartbeats in
+    /// flight, so that the process may end. Cancel safe.
+    pub(crate) async fn leave_group(&self, subscription: &Arc<Subscription>, deadline: RequestDeadline) {
+        until(deadline.at(), self.registration.subscriptions.leave(subscription)).await;
+    }
+
     /// Starts the heartbeats and the periodic route refresh unless they are running. Each use of the client
     /// calls this.
     #[inline]

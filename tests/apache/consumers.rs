@@ -8,6 +8,7 @@ mod expired_messages;
 mod failed_messages;
 mod frozen_members;
 mod lag;
+mod leaving;
 mod lost_messages;
 mod neighbours;
 mod refusing_broker;

@@ -70,7 +70,7 @@ use std::{
 };
 
 use futures_core::Stream;
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, RequestDeadline};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -538,7 +538,8 @@ impl PopConsumer {
     /// Call this before the process exits. The consumer stops requesting messages, lets the handlers of
     /// [`run`](Self::run) finish, and sends their acks. Buffered messages are returned to their brokers, so
     /// that other consumers receive them immediately. When `bound` expires, the remaining handlers are
-    /// cancelled and their messages are returned too.
+    /// cancelled and their messages are returned too. Finally the consumer leaves its group, as in
+    /// [`PullConsumer::shutdown`](crate::PullConsumer::shutdown).
     ///
     /// The shutdown waits for responses in flight for up to three quarters of `bound`, or for 5 s if a broker
     /// is unresponsive. Long polls that brokers are holding are abandoned after 0.5 s, or after up to 1.5 s
@@ -563,7 +564,10 @@ impl PopConsumer {
     /// ```
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ConsumerShutdownReport {
-        self.0.shut_down(bound).await
+        let deadline = RequestDeadline::after(bound);
+        let report = self.0.shut_down(bound).await;
+        self.0.client.leave_group(&self.0.subscription, deadline).await;
+        report
     }
 
     pub(super) fn source(&self) -> &impl DeliverySource<Delivery = Delivery> {

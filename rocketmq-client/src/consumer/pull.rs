@@ -10,7 +10,7 @@ mod message;
 use std::{fmt, num::NonZeroUsize, pin::Pin, sync::Arc, time::Duration};
 
 use futures_core::Stream;
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, RequestDeadline};
 use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -419,7 +419,8 @@ impl PullConsumer {
     }
 
     /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be
-    /// committed.
+    /// committed. It then leaves its group, and waits for any heartbeat in flight. If the process ended during
+    /// one, the broker could list the consumer for two more minutes, and members would assign queues to it.
     ///
     /// Handlers are cancelled as in [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown). Unlike
     /// [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from
@@ -430,8 +431,12 @@ impl PullConsumer {
     /// If the future is dropped, the consumer is closed, and commits its offsets in the background.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
-        self.0.shared.subscription.close();
-        shut_down(Arc::clone(self.fetcher()), bound).await
+        let PullShared { fetcher, subscription, .. } = &*self.0.shared;
+        let deadline = RequestDeadline::after(bound);
+        subscription.close();
+        let report = shut_down(Arc::clone(fetcher), bound).await;
+        fetcher.client.leave_group(subscription, deadline).await;
+        report
     }
 }
 

@@ -235,7 +235,11 @@ impl<'a> BrokerTask<'a> {
         }
         self.registered.extend(desired.group_set());
         self.last_heartbeat = Instant::now();
-        let registered = self.registrar.register(peer, desired).await;
+        let joinable = self.registrar.joinable(peer, desired).await;
+        // A consumer that has left during those requests must not be registered.
+        let (subscribed, _in_flight) = self.registrar.subscriptions.begin_heartbeat(&joinable);
+        let desired = &desired.with_consumers_among(&subscribed);
+        let registered = self.registrar.register(peer, desired, &joinable).await;
         self.record(desired, &registered);
         let is_silent = matches!(&registered, Err(OperationError::Transport(error))
             if matches!(error.kind(), TransportErrorKind::DeadlineExpired));

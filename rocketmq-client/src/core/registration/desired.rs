@@ -22,7 +22,7 @@ pub(super) enum ClientGroup {
 }
 
 /// The groups of a client, by their names without the namespace.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ClientGroups {
     pub(super) producers: BTreeSet<Arc<str>>,
     pub(super) consumers: BTreeMap<Arc<str>, ConsumerData>,
@@ -73,6 +73,13 @@ impl Desired {
             }
         }
         brokers
+    }
+
+    /// This registration, without the consumer groups that `groups` lacks.
+    pub(super) fn with_consumers_among(&self, groups: &BTreeSet<Arc<str>>) -> Self {
+        let mut narrowed = self.clone();
+        Arc::make_mut(&mut narrowed.groups).consumers.retain(|group, _| groups.contains(group));
+        narrowed
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -9,7 +9,7 @@
 //! replies. To set that connection again, it unregisters and re-registers a dummy group. Neither replies nor
 //! transaction checks are interrupted.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer, PendingRequestOwner, Transport};
@@ -46,18 +46,34 @@ pub(crate) struct Registrar {
 }
 
 impl Registrar {
-    /// Registers the producer groups, and those consumer groups whose other members do not divide the queues.
-    /// Returns the connection on which they are now registered.
+    /// Returns the `desired` consumer groups whose other members do not divide the queues.
+    pub(super) fn joinable<'a>(
+        &'a self,
+        broker: &'a Peer,
+        desired: &'a Desired,
+    ) -> BoxFuture<'a, BTreeSet<Arc<str>>> {
+        boxed(async move {
+            let groups = desired.groups.consumers.keys();
+            let may_join = join_all(groups.clone().map(|group| self.check_members(broker, group))).await;
+            groups
+                .zip(may_join)
+                .filter(|(_, may_join)| *may_join)
+                .map(|(group, _)| Arc::clone(group))
+                .collect()
+        })
+    }
+
+    /// Registers the `desired` producer groups, and those consumer groups that are `joinable`. Returns the
+    /// connection on which they are now registered.
     pub(super) fn register<'a>(
         &'a self,
         broker: &'a Peer,
         desired: &'a Desired,
+        joinable: &'a BTreeSet<Arc<str>>,
     ) -> BoxFuture<'a, Result<PendingRequestOwner, OperationError>> {
         boxed(async move {
             let namespace = self.routes.namespace();
-            let consumers = &desired.groups.consumers;
-            let may_join = join_all(consumers.keys().map(|group| self.check_members(broker, group))).await;
-            let joined = consumers.values().zip(may_join).filter(|(_, may_join)| *may_join);
+            let joined = desired.groups.consumers.iter().filter(|(group, _)| joinable.contains(*group));
             let producers = desired.groups.producers.iter().map(|group| namespace.qualify(group));
             let producers = producers.chain(desired.passes_replies.then_some(REPLY_GROUP.into()));
             let heartbeat = Heartbeat {
@@ -65,7 +81,7 @@ impl Registrar {
                 producer_data_set: producers
                     .map(|group| ProducerData { group_name: group.into_owned() })
                     .collect(),
-                consumer_data_set: joined.map(|(data, _)| data.clone()).collect(),
+                consumer_data_set: joined.map(|(_, data)| data.clone()).collect(),
                 ..Heartbeat::default()
             };
             let is_empty = heartbeat.producer_data_set.is_empty() && heartbeat.consumer_data_set.is_empty();

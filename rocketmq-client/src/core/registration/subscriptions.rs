@@ -11,6 +11,7 @@ use std::{
 };
 
 use tokio::sync::{Notify, watch};
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::member_lists::MemberLists;
 use crate::{
@@ -40,6 +41,8 @@ pub(crate) struct Subscription {
     sharing: Sharing,
     /// Whether the consumer was closed.
     is_closed: AtomicBool,
+    /// The heartbeats in flight that register the consumer's group.
+    heartbeats: TaskTracker,
     /// Offset resets that the consumer has not picked up yet.
     resets: Mutex<BTreeMap<MessageQueue, OffsetReset>>,
     was_reset: Notify,
@@ -76,6 +79,7 @@ impl Subscription {
             expression_type,
             sharing,
             is_closed: AtomicBool::new(false),
+            heartbeats: TaskTracker::new(),
             resets: Mutex::default(),
             was_reset: Notify::new(),
             created: wall_clock(),
@@ -99,8 +103,8 @@ impl Subscription {
         self.load.get_or_init(|| Arc::clone(load));
     }
 
-    /// Marks the consumer as closed. It stays registered until it is dropped, because its messages can still
-    /// be acked.
+    /// Marks the consumer as closed. It stays registered until it has shut down or is dropped, because it may
+    /// still ack and commit.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
     }
@@ -147,6 +151,28 @@ impl Subscriptions {
 
     pub(crate) fn remove(&self, subscription: &Arc<Subscription>) {
         self.0.send_modify(|list| list.retain(|known| !Arc::ptr_eq(known, subscription)));
+    }
+
+    /// Removes `subscription`, and waits for the heartbeats in flight that register its group. Cancel safe.
+    ///
+    /// The process may end afterwards. A broker that handles a heartbeat after its connection has closed lists
+    /// the client for 120 s, and the members of the group would assign queues to it.
+    pub(crate) async fn leave(&self, subscription: &Arc<Subscription>) {
+        self.remove(subscription);
+        subscription.heartbeats.close();
+        subscription.heartbeats.wait().await;
+    }
+
+    /// Returns the groups that have a subscription now. Those among `joined` cannot [leave](Self::leave) until
+    /// the tokens are dropped.
+    pub(super) fn begin_heartbeat(
+        &self,
+        joined: &BTreeSet<Arc<str>>,
+    ) -> (BTreeSet<Arc<str>>, Vec<TaskTrackerToken>) {
+        // The borrow locks the list, so no subscription is removed before it has its token.
+        let list = self.0.borrow();
+        let tokens = list.iter().filter(|it| joined.contains(&it.group)).map(|it| it.heartbeats.token());
+        (list.iter().map(|it| Arc::clone(&it.group)).collect(), tokens.collect())
     }
 
     pub(crate) fn groups(&self) -> BTreeSet<Arc<str>> {
