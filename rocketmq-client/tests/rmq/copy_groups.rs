@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     orders::{clear_faults, client, set_fault, struck},
-    process::{PATIENCE, RunningProcess, rmq},
+    process::{PATIENCE, RunningProcess, rmq, until},
 };
 
 /// The command that copies `t` with all brokers named.
@@ -209,6 +209,19 @@ async fn a_message_that_arrives_during_the_last_copy_does_not_stop_the_groups() 
     fill(&source, "t", &[1]).await;
     clear_faults(&target);
     assert_eq!((running.end().await.0, committed(&target, "billing", "t").await), (Some(0), vec![1]));
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_run_waits_for_a_copy_that_is_moving_its_groups() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    fill(&source, "t", &[3]).await;
+    commit(&source, "billing", "t", &[1]).await;
+    set_fault(&target, "code=15,delay=40000");
+    let line = format!("{} --groups billing --timeout 1m", move_line(&source, &target));
+    let _moving = RunningProcess::start(&line);
+    until(|| struck(&target) > 0).await;
+    RunningProcess::start(&line).wait_for_stderr("waiting up to 150 s").await;
 }
 
 #[tokio::test]

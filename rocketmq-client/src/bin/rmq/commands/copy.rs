@@ -47,7 +47,21 @@ pub(crate) async fn run(args: CopyArgs, log: StderrLog) -> Result<ExitCode, Comm
     let from = Cluster::new(Side::Source, &client, &args);
     let to = Cluster::new(Side::Target, &target_client, &args);
     let topics = find_topics(&from, &to, &args).await?;
-    let (mut sources, mut targets) = start(&topics, &args).await?;
+    let ended = copy_and_move(&from, &topics, &args, log, began).await;
+    // Also after a failure: brokers would go on listing a copy that ends during a heartbeat.
+    tokio::join!(client.shutdown(SHUTDOWN_TIMEOUT), target_client.shutdown(SHUTDOWN_TIMEOUT));
+    ended.map(|()| ExitCode::SUCCESS)
+}
+
+/// Copies `topics`, moves the groups, and prints the report.
+async fn copy_and_move<'a>(
+    from: &Cluster<'_>,
+    topics: &'a [TopicPair<'a>],
+    args: &'a CopyArgs,
+    log: StderrLog,
+    began: Instant,
+) -> Result<(), CommandError> {
+    let (mut sources, mut targets) = start(topics, args).await?;
     let interrupt = signals::interrupts()?;
     let bar = progress::bar(sources.iter().map(|source| source.expected).sum(), log);
     let copied = {
@@ -55,28 +69,28 @@ pub(crate) async fn run(args: CopyArgs, log: StderrLog) -> Result<ExitCode, Comm
         let mut copying = pin!(copy_all(&mut sources, &mut targets, &stop, &bar));
         tokio::select! {
             copied = &mut copying => copied,
-            error = members::until_one_joins(&from, &args.group) => {
+            error = members::until_one_joins(from, &args.group) => {
                 stop.cancel();
                 copying.await.and(Err(error))
             }
         }
     };
     bar.finish_and_clear();
+    let _listed = members::stay_listed(from, &args.group)?;
     let committed = join_all(sources.iter().map(Source::finish)).await.into_iter().collect();
     let interrupted = || CommandError::failed("interrupted; the same command continues the copy");
     let mut ended = match copied.and(committed) {
         Ok(()) if interrupt.is_cancelled() && !args.follow => Err(interrupted()),
-        Ok(()) => checks::no_retries_wait(&from, &args.group, &from.topics).await,
+        Ok(()) => checks::no_retries_wait(from, &args.group, &from.topics).await,
         failed => failed,
     };
     let mut offsets = Vec::new();
     if ended.is_ok() && !args.groups.is_empty() {
-        let moving = groups::move_all(&topics, &targets, &args, log, &mut offsets);
+        let moving = groups::move_all(topics, &targets, args, log, &mut offsets);
         ended = interrupt.run_until_cancelled(moving).await.unwrap_or_else(|| Err(interrupted()));
     }
     let printed = Report::new(&sources, &targets, offsets, began.elapsed()).print(args.output);
-    tokio::join!(client.shutdown(SHUTDOWN_TIMEOUT), target_client.shutdown(SHUTDOWN_TIMEOUT));
-    ended.and(printed).map(|()| ExitCode::SUCCESS)
+    ended.and(printed)
 }
 
 /// Finds each topic at both sides, after `--create` has created what is missing.

@@ -2,12 +2,12 @@
 
 use std::{process, time::Duration};
 
-use rocketmq_client::cli_bridge::other_members;
+use rocketmq_client::{PullConsumer, cli_bridge::other_members};
 use rocketmq_transport::Excerpt;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
-use crate::{error::CommandError, output::stderr};
+use crate::{connect, error::CommandError, output::stderr};
 
 /// The instance name by which other runs recognise the client id of a copy. It starts with the `given` one.
 pub(super) fn instance_name(given: Option<&str>) -> String {
@@ -53,6 +53,12 @@ pub(super) async fn until_one_joins(from: &Cluster<'_>, group: &str) -> CommandE
             return running(member);
         }
     }
+}
+
+/// Keeps this process in `group` until the result is dropped, so that another copy also waits while the
+/// groups are moved. The consumer is never started, and so reads nothing.
+pub(super) fn stay_listed(from: &Cluster<'_>, group: &str) -> Result<PullConsumer, CommandError> {
+    from.client.pull_consumer(group, &*from.topics[0]).read_only().build().map_err(connect::invalid)
 }
 
 /// A client id starts with `ADDRESS@INSTANCE#`.
