@@ -150,10 +150,6 @@ async fn assert_lost_messages_need_no_further_right(cluster: &Cluster) {
 }
 
 async fn assert_members_of_version_five(cluster: &Cluster) {
-    // Without the `GET` permission, a new member starts only in queues whose first message is in memory. The
-    // OS may have evicted that page.
-    let reader = pull::from_start(&client_of(cluster, ("root", "rootsecret")), "open").build();
-    pull::receive(&reader.expect("the settings are valid"), 8).await;
     let alice = || client_of(cluster, ("alice", "alicesecret"));
     assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
     let refused = group::refused_locks(alice(), "unfenced").await.concat();
