@@ -419,8 +419,9 @@ impl PullConsumer {
     }
 
     /// Closes the consumer, and waits up to `bound` for its handlers to finish and its offsets to be
-    /// committed. It then leaves its group, and waits for any heartbeat in flight. If the process ended during
-    /// one, the broker could list the consumer for two more minutes, and members would assign queues to it.
+    /// committed. It then leaves its group, and waits for any heartbeat in flight. If the process ended
+    /// during one, the broker could list the consumer for two more minutes, and members would assign queues
+    /// to it.
     ///
     /// Handlers are cancelled as in [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown). Unlike
     /// [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from

@@ -155,16 +155,16 @@ impl Subscriptions {
 
     /// Removes `subscription`, and waits for the heartbeats in flight that register its group. Cancel safe.
     ///
-    /// The process may end afterwards. A broker that handles a heartbeat after its connection has closed lists
-    /// the client for 120 s, and the members of the group would assign queues to it.
+    /// The process may end afterwards. A broker that handles a heartbeat after its connection has closed
+    /// lists the client for 120 s, and the members of the group would assign queues to it.
     pub(crate) async fn leave(&self, subscription: &Arc<Subscription>) {
         self.remove(subscription);
         subscription.heartbeats.close();
         subscription.heartbeats.wait().await;
     }
 
-    /// Returns the groups that have a subscription now. Those among `joined` cannot [leave](Self::leave) until
-    /// the tokens are dropped.
+    /// Returns the groups that have a subscription now. Those among `joined` cannot [leave](Self::leave)
+    /// until the tokens are dropped.
     pub(super) fn begin_heartbeat(
         &self,
         joined: &BTreeSet<Arc<str>>,
