@@ -117,11 +117,10 @@ impl ClientSettings {
 
     /// Whether the client encrypts its connections. What a custom connector does is unknown.
     pub(super) const fn has_tls(&self) -> bool {
-        #[cfg(feature = "tls-no-provider")]
-        if self.tls.is_some() {
-            return true;
+        cfg_select! {
+            feature = "tls-no-provider" => self.tls.is_some(),
+            _ => false,
         }
-        false
     }
 
     /// The connector without TLS.

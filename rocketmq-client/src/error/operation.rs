@@ -162,8 +162,9 @@ pub struct PeerFailure {
     broker: Option<Arc<str>>,
     peer: Peer,
     error: OperationError,
-    /// The broker's announced address, if it is probably unreachable from this network.
-    announced: Option<AnnouncedAddress>,
+    /// The broker's announced address, if it is probably unreachable from this network. That is rare, and the
+    /// box keeps each `Result` with this error small.
+    announced: Option<Box<AnnouncedAddress>>,
     /// Whether the attempts before the last one may have taken effect.
     pub(crate) earlier: Certainty,
 }
@@ -194,13 +195,13 @@ impl PeerFailure {
     /// Records the broker's announced address if it is the likely cause of the failure.
     pub(crate) fn with_addresses(mut self, addresses: &AddressTranslation) -> Self {
         if let OperationError::Transport(error) = &self.error {
-            self.announced = addresses.announced(error);
+            self.announced = addresses.announced(error).map(Box::new);
         }
         self
     }
 
-    pub(crate) const fn announced(&self) -> Option<&AnnouncedAddress> {
-        self.announced.as_ref()
+    pub(crate) fn announced(&self) -> Option<&AnnouncedAddress> {
+        self.announced.as_deref()
     }
 
     /// The broker's name, as an [`Excerpt`]. `None` for a name server.

@@ -1,6 +1,8 @@
 //! The time of a line.
 
-use jiff::{SignedDuration, Timestamp, Zoned, civil::DateTime, fmt::strtime::BrokenDownTime, tz::TimeZone};
+use jiff::{
+    SignedDuration, Timestamp, ZonedDateTime, civil::DateTime, fmt::strtime::BrokenDownTime, tz::TimeZone,
+};
 use serde_json::{Map, Value};
 
 use super::fields::TIME;
@@ -45,7 +47,7 @@ fn iso(text: &str) -> Option<(&str, &str)> {
 /// Reads `Dec 01 10:00:00`, in the latest year in which that is not after tomorrow.
 fn syslog(prefix: &str) -> Option<Timestamp> {
     let (mut time, _) = BrokenDownTime::parse_prefix("%b %e %H:%M:%S%.f", prefix).ok()?;
-    let limit = Zoned::now().checked_add(SignedDuration::from_hours(24)).ok()?;
+    let limit = ZonedDateTime::now().checked_add(SignedDuration::from_hours(24)).ok()?;
     (0..=4).find_map(|back| {
         time.set_year(Some(limit.year() - back)).ok()?;
         local(time.to_datetime().ok()?).filter(|time| *time <= limit.timestamp())

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, error::Error, fmt, future::Future, iter, pin::Pin, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
 use super::text::trim_line;

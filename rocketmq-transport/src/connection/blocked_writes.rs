@@ -23,7 +23,7 @@ impl ConnectionShared {
             }
             // Sleep even if the write has moved on, or each write to a saturated link would wake this task.
             let since = self.obstruction().map_or_else(Instant::now, |(since, _)| since);
-            let Some(due) = since.checked_add(limit) else { return pending().await };
+            let Some(due) = since.checked_add(limit) else { pending::<!>().await };
             sleep_until(due).await;
             if overdue().is_some() {
                 // If this process has stalled, the socket may hold responses that show progress.

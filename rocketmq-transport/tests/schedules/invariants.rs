@@ -18,9 +18,10 @@ use crate::{
 pub(crate) fn check(schedule: &Schedule, outcome: &Outcome) -> Vec<String> {
     let mut checker =
         Checker { schedule, outcome, frames: sent_frames(schedule, outcome), violations: Vec::new() };
-    for number in 0..schedule.requests.len() {
+    assert_eq!(outcome.requests.len(), schedule.requests.len());
+    for (number, request) in outcome.requests.iter().enumerate() {
         checker.check_ends_once(number);
-        if let Some(request) = &outcome.requests[number] {
+        if let Some(request) = request {
             checker.check_not_sent_is_true(number, request);
             checker.check_response_in_time_completes(number, request);
             checker.check_failure_has_its_own_cause(number, request);

@@ -141,7 +141,7 @@ fn send_steadily(client: &Client) -> JoinSet<()> {
     task.spawn(async move {
         let mut ticks = interval(Duration::from_millis(50));
         let mut sends = JoinSet::new();
-        for number in 0.. {
+        for number in 0..u32::MAX {
             ticks.tick().await;
             let message = Message::new(TOPIC, "slow").with_sharding_key(HOT_KEY).expect("a valid key");
             let tag = if number % 11 == 0 { RARE_TAG } else { "common" };

@@ -68,7 +68,6 @@ enum Command {
 
 /// Runs the command line. With a `probe`, the process counts allocations and writes, and its times are not
 /// valid.
-#[must_use]
 pub fn main(probe: Option<CounterProbe>) -> ExitCode {
     let done = match Command::parse() {
         Command::Serve { backend } => server::serve(backend),

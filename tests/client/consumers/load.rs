@@ -164,7 +164,7 @@ async fn assert_stays(cause: Bottleneck, load: impl Fn() -> ConsumerLoad) {
 }
 
 async fn produce(cluster: Cluster, script: Arc<Mutex<Script>>) {
-    for number in 0_u32.. {
+    for number in 0..u32::MAX {
         let Script { per_second, has_hot_key, .. } = *lock(&script);
         if per_second > 0 {
             let key =

@@ -209,7 +209,8 @@ impl TransactionCheckers {
         };
         message.strip_namespace(checker.routes.namespace());
         // A shutdown waits only for the checks that began before it, since new ones may never stop coming.
-        let _in_progress = Some(checker.member.begin()).filter(|_| !checker.member.is_closed());
+        let in_progress = checker.member.begin();
+        let _in_progress = (!checker.member.is_closed()).then_some(in_progress);
         let state = tokio::select! {
             biased;
             state = check(message.clone()) => state,

@@ -32,7 +32,7 @@ impl BatchesInFlight {
     /// Takes a permit if fewer than [`MAX_IN_FLIGHT`] are taken.
     pub(crate) fn try_take(self: &Arc<Self>) -> Option<BatchPermit> {
         let add = |count| (count < MAX_IN_FLIGHT).then_some(count + 1);
-        self.count.fetch_update(SeqCst, SeqCst, add).ok().map(|_| BatchPermit(Arc::clone(self)))
+        self.count.try_update(SeqCst, SeqCst, add).ok().map(|_| BatchPermit(Arc::clone(self)))
     }
 
     /// Waits until fewer than [`MAX_IN_FLIGHT`] permits are taken, and takes one. Cancel safe.

@@ -93,7 +93,7 @@ async fn keep_sending(
     receipts: mpsc::Sender<Sent>,
 ) {
     let producer = started(producer).await;
-    for batch in 0.. {
+    for batch in 0..u32::MAX {
         let (topic, tags) = (&*topics[batch as usize % 2], TAGS[batch as usize % 2]);
         let queue = MessageQueue::new(topic, "broker-a", batch % QUEUES / 2);
         let plan = |index: u32| Sent {

@@ -98,7 +98,7 @@ fn json(length: usize) -> Bytes {
         format!(r#"{{"order":{order},"customer":"C-{customer}","amount":{amount},"paid":{is_paid}}},"#)
             .into_bytes()
     });
-    [b'['].into_iter().chain(orders).take(length).collect()
+    "[".bytes().chain(orders).take(length).collect()
 }
 
 /// A caller that commits a transaction for each message.

@@ -167,7 +167,7 @@ impl Input {
                     }
                 }
                 let next = |taken| (taken < *count).then(|| taken + 1);
-                let seq = self.taken.fetch_update(Relaxed, Relaxed, next).ok()?;
+                let seq = self.taken.try_update(Relaxed, Relaxed, next).ok()?;
                 Some(Ok((Position { seq, line: seq + 1 }, InputLine::Whole(body.clone()))))
             }
             InputSource::Lines(lines) => {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::{
-    Timestamp, Zoned,
+    Timestamp, ZonedDateTime,
     civil::{Date, DateTime},
     tz::TimeZone,
 };
@@ -57,7 +57,7 @@ pub(crate) fn echo(text: &str, time: SystemTime) -> Option<String> {
         return None;
     }
     let Ok(instant) = Timestamp::try_from(time) else { return Some("after the year 9999".to_owned()) };
-    let local = instant.to_zoned(TimeZone::system());
+    let local = instant.to_zoned_datetime(TimeZone::system());
     Some(format!("{instant:.3} ({} local time)", local.strftime("%F %T %:z")))
 }
 
@@ -69,14 +69,14 @@ fn time(text: &str) -> Result<SystemTime, &'static str> {
         return number(text);
     }
     if text.contains('[') {
-        return text.parse::<Zoned>().map(SystemTime::from).map_err(|_| EXPECTED);
+        return system_time(text.parse::<ZonedDateTime>().map_err(|_| EXPECTED)?.timestamp());
     }
     // The timestamps of jiff end a day before 9999-12-31T23:59:59Z.
     if let Ok(time) = humantime::parse_rfc3339(text) {
         return Ok(time);
     }
     let text = iso_form(text);
-    text.parse::<Timestamp>().map(SystemTime::from).or_else(|_| local(&text))
+    text.parse().map_or_else(|_| local(&text), system_time)
 }
 
 /// Tells the forms apart by their length. As milliseconds, the others would be before 1977 or after 2500.
@@ -113,7 +113,7 @@ fn local(text: &str) -> Result<SystemTime, &'static str> {
         zone => Ok(zone.unwrap_or(TimeZone::UTC)),
     };
     if let Some(date) = ["%Y-%m-%d", "%Y%m%d"].iter().find_map(|form| Date::strptime(form, text).ok()) {
-        return date.to_zoned(zone()?).map(SystemTime::from).map_err(|_| EXPECTED);
+        return system_time(date.to_zoned_datetime(zone()?).map_err(|_| EXPECTED)?.timestamp());
     }
     let forms = ["%Y-%m-%dT%H:%M", "%Y-%m-%dT%H:%M:%S%.f", "%Y%m%d%H%M", "%Y%m%d%H%M%S%.f"];
     let time = forms.iter().find_map(|form| DateTime::strptime(form, text).ok()).ok_or(EXPECTED)?;
@@ -123,7 +123,12 @@ fn local(text: &str) -> Result<SystemTime, &'static str> {
             "the local clock skips or repeats this time; add an offset, as in 2026-10-25T02:30+02:00",
         );
     }
-    instant.unambiguous().map(SystemTime::from).map_err(|_| EXPECTED)
+    system_time(instant.unambiguous().map_err(|_| EXPECTED)?)
+}
+
+/// The clock of Windows cannot represent times before 1601.
+fn system_time(instant: Timestamp) -> Result<SystemTime, &'static str> {
+    instant.try_into().map_err(|_| TOO_EARLY)
 }
 
 fn is_digits(text: &str) -> bool {
