@@ -28,7 +28,7 @@ fn state(database: &Database, message: &ReceivedMessage) -> TransactionState {
 
 /// Longer than any write to the database, and shorter than the seven minutes for which a broker keeps
 /// checking.
-const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(120);
+const MAX_TRANSACTION_TIME: Duration = Duration::from_mins(2);
 
 /// The bills by order number. A real service would put a unique constraint on that column, and insert the row
 /// in the same database transaction as the charge.

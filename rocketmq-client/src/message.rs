@@ -191,7 +191,7 @@ impl Message {
     /// use std::time::Duration;
     /// use rocketmq_client::Message;
     ///
-    /// let order = Message::new("orders", "two apples").with_check_immunity(Duration::from_secs(120));
+    /// let order = Message::new("orders", "two apples").with_check_immunity(Duration::from_mins(2));
     /// ```
     #[must_use]
     pub fn with_check_immunity(mut self, time: Duration) -> Self {

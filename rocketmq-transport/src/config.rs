@@ -152,9 +152,9 @@ impl Default for TransportConfig {
             min_silence: Duration::from_secs(1),
             late_window: Duration::from_secs(60),
             max_tombstones: 4_096,
-            max_drain: Duration::from_secs(120),
+            max_drain: Duration::from_mins(2),
             max_idle: Duration::from_secs(100),
-            max_peer_idle: Duration::from_secs(300),
+            max_peer_idle: Duration::from_mins(5),
             first_opaque: -1_000_000,
             opaques_per_connection: MAX_OPAQUES,
             header_encoding: HeaderEncoding::Json,
@@ -338,6 +338,6 @@ const MAX_HEADER_BYTES: usize = (1 << 24) - 1;
 /// An opaque has 32 bits.
 const MAX_OPAQUES: u64 = 1 << 32;
 /// Far below the range of the clock, so that it can be added to an instant without a check.
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// Enough for the smallest request.
 const MIN_FRAME_BYTES: usize = 64;

@@ -46,7 +46,7 @@ impl Billing {
             .map_err(HandlerError::dead_letter)?;
         // Retry much later: the next deployment may know the item.
         let Some(&price) = self.prices.get(&order.item) else {
-            return Err(HandlerError::retry_after(Duration::from_secs(3_600), "the item has no price"));
+            return Err(HandlerError::retry_after(Duration::from_hours(1), "the item has no price"));
         };
         let invoice = Invoice { order: order.id, cents: u64::from(price) * u64::from(order.quantity) };
         // Other errors are retried after the configured delays.

@@ -7,7 +7,6 @@ mod billing;
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     env, fs, io,
     num::NonZeroUsize,
     path::{Path, PathBuf},
@@ -70,7 +69,7 @@ fn read_config(path: &str) -> Result<Config> {
 }
 
 /// Makes `file` exist whenever the consumer has started and can reach at least one broker.
-async fn report_readiness(consumer: &GroupConsumer, file: &Path) -> Result<Infallible> {
+async fn report_readiness(consumer: &GroupConsumer, file: &Path) -> Result<!> {
     while let Err(error) = consumer.start().await {
         if error.is_permanent() {
             return Err(error).context("cannot receive orders");

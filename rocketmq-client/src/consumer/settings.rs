@@ -82,7 +82,7 @@ impl ConsumerSettings {
             decode: DecodeLimits::default(),
             on_unreadable: None,
             before_process: None,
-            process_timeout: Duration::from_secs(15 * 60),
+            process_timeout: Duration::from_mins(15),
             max_rate: None,
             is_optional: false,
         }

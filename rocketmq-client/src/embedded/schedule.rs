@@ -122,6 +122,6 @@ const TIMERS: [&str; 3] = [TIMER_DELAY_SEC, TIMER_DELAY_MS, TIMER_DELIVER_MS];
 /// The bits of `sysFlag` for the state of a transaction (`MessageSysFlag`). All of them change with a commit.
 const TRANSACTION: i32 = 0xC;
 /// `MessageStoreConfig.timerMaxDelaySec`.
-pub(super) const MAX_DELAY: Duration = Duration::from_secs(3 * 24 * 3_600);
+pub(super) const MAX_DELAY: Duration = Duration::from_hours(3 * 24);
 /// The time until the next try to deliver to a full store.
 const FULL_STORE_PAUSE: Duration = Duration::from_secs(1);

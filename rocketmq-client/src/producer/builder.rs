@@ -316,7 +316,7 @@ impl ProducerBuilder {
     /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
     /// let builder = client.producer("shop").topics(["orders"]).transaction_checker(|message| async move {
     ///     // Another instance may still be storing the order, unless that would have timed out long ago.
-    ///     let is_old = message.born_at().elapsed().is_ok_and(|age| age > Duration::from_secs(120));
+    ///     let is_old = message.born_at().elapsed().is_ok_and(|age| age > Duration::from_mins(2));
     ///     match order_exists(&message).await {
     ///         Some(true) => TransactionState::Commit,
     ///         Some(false) if is_old => TransactionState::Rollback,

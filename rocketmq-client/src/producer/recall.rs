@@ -125,7 +125,7 @@ impl Producer {
     /// use rocketmq_client::{Delay, Message, Producer};
     ///
     /// # async fn doc(producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
-    /// let reminder = Message::new("reminders", "pay").with_delay(Delay::After(Duration::from_secs(3_600)));
+    /// let reminder = Message::new("reminders", "pay").with_delay(Delay::After(Duration::from_hours(1)));
     /// let receipt = producer.send(reminder).await?;
     /// // The customer has paid.
     /// if let Some(handle) = receipt.recall_handle() {

@@ -6,7 +6,6 @@
 //! caller's runtime.
 
 use std::{
-    convert::Infallible,
     future::Future,
     panic,
     sync::{
@@ -72,7 +71,7 @@ impl RestartableTask {
 
     /// Calls `ensure_running` now, and whenever the task has ended. It is for a caller that waits for the
     /// work of the task, perhaps in another runtime. Cancel safe.
-    pub(crate) async fn keep_running(&self, ensure_running: impl Fn()) -> Infallible {
+    pub(crate) async fn keep_running(&self, ensure_running: impl Fn()) -> ! {
         loop {
             let ended = self.state.ended.notified();
             ensure_running();

@@ -4,7 +4,7 @@
 //! connection is then retired, and its unwritten requests fail as `NotStarted`, so that their callers can
 //! send them elsewhere. Started requests continue, because the peer may only be pausing.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{future::pending, time::Duration};
 
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -13,7 +13,7 @@ use crate::core::{failure::RetireReason, pending::Phase, request::Cancellation};
 
 impl ConnectionShared {
     /// Enforces the limit. Never returns, and sets no timer while the socket accepts all writes.
-    pub(super) async fn watch_writes(&self) -> Infallible {
+    pub(super) async fn watch_writes(&self) -> ! {
         // An application that tolerates a longer silence also tolerates a longer stall.
         let limit = MAX_OBSTRUCTION.max(self.config.min_silence);
         let overdue = || self.obstruction().filter(|(since, _)| since.elapsed() >= limit);

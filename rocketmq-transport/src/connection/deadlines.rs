@@ -8,7 +8,6 @@
 //! while this process was stalled.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -76,7 +75,7 @@ impl Deadlines {
         table: &GenerationTable,
         liveness: &Liveness,
         cancel: impl Fn(&Arc<RequestRecord>, Cancellation, Instant),
-    ) -> Infallible {
+    ) -> ! {
         let mut due = Vec::new();
         let mut caught_up = liveness.opened();
         loop {

@@ -356,4 +356,4 @@ const MIN_WINDOW: usize = 1 << 10;
 /// The most bytes offered in one write to a stream whose write count is not exact: all of them count as
 /// accepted.
 const MAX_OFFERED_BYTES: usize = 16 << 10;
-const FAR: Duration = Duration::from_secs(86_400 * 365);
+const FAR: Duration = Duration::from_hours(365 * 24);

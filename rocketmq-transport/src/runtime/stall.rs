@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    convert::Infallible,
     ops::Range,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
@@ -54,7 +53,7 @@ impl StallMeter {
 
     /// After each call to [`watch`](Self::watch), checks in periodically while `is_needed` returns `true`.
     /// Call [`rest`](Self::rest) after dropping this future.
-    pub(crate) async fn run(&self, is_needed: impl Fn() -> bool) -> Infallible {
+    pub(crate) async fn run(&self, is_needed: impl Fn() -> bool) -> ! {
         loop {
             self.began.notified().await;
             let now = Instant::now();
@@ -150,7 +149,7 @@ mod tests {
         let start = Instant::now();
         let is_needed = || checks.replace(checks.get() + 1) < 2;
         for expected in [0, 3] {
-            timeout(Duration::from_secs(3_600), meter.run(is_needed)).await.unwrap_err();
+            timeout(Duration::from_hours(1), meter.run(is_needed)).await.unwrap_err();
             assert_eq!((checks.get(), meter.stalled_during(&(start..Instant::now()))), (expected, None));
             meter.watch(Instant::now());
         }

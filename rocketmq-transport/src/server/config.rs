@@ -35,7 +35,7 @@ impl Default for ServerConfig {
             limits: FrameLimits::default(),
             max_in_flight: const { NonZeroUsize::new(256).expect("256 is not zero") },
             max_drain: Duration::from_secs(5),
-            max_idle: Duration::from_secs(120),
+            max_idle: Duration::from_mins(2),
             response_encoding: ResponseEncoding::Json,
             version: 479,
         }

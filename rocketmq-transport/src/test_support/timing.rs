@@ -76,7 +76,7 @@ pub(super) async fn with_time_limit<T>(what: &str, future: impl Future<Output = 
 }
 
 /// Longer than every default timeout of a transport.
-const MAX_WAIT: Duration = Duration::from_secs(600);
+const MAX_WAIT: Duration = Duration::from_mins(10);
 /// Each yield polls every woken task once. More than the longest chain of wake-ups in a transport.
 const SETTLE_YIELDS: usize = 128;
 /// The usual step of a steady clock.

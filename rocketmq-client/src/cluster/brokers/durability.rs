@@ -215,4 +215,4 @@ const PROBE_GRACE: Duration = Duration::from_millis(100);
 /// How long a replica is given after a route lists it again. It registers seconds before it replicates.
 const CATCH_UP: Duration = Duration::from_secs(30);
 /// The pause between probes whose failure the application sees, while no route shows a recovery.
-const COSTLY_PROBE_PAUSE: Duration = Duration::from_secs(180);
+const COSTLY_PROBE_PAUSE: Duration = Duration::from_mins(3);

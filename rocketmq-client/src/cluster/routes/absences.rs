@@ -122,4 +122,4 @@ impl OpenConnection {
 
 /// How long keys continue at a master that the route lacks. Brokers register at least once a minute, and
 /// consumers cannot find the messages of one that does not.
-const MAX_UNLISTED: Duration = Duration::from_secs(120);
+const MAX_UNLISTED: Duration = Duration::from_mins(2);

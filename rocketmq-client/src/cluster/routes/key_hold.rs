@@ -81,4 +81,4 @@ fn is_absent(broker: &KeyBroker, route: &TopicRoute) -> bool {
 }
 
 /// The default time for which a broker's keys wait for it. It covers a restart.
-pub(crate) const DEFAULT_KEY_HOLD: Duration = Duration::from_secs(600);
+pub(crate) const DEFAULT_KEY_HOLD: Duration = Duration::from_mins(10);

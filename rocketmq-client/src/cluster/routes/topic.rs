@@ -200,9 +200,9 @@ const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
 /// respond, and the response of the next one.
 pub(super) const MAX_STALE_WAIT: Duration = HEDGE_DELAY.saturating_mul(2);
 /// How long after its last use a topic without sharding keys is looked up regularly.
-const IN_USE: Duration = Duration::from_secs(600);
+const IN_USE: Duration = Duration::from_mins(10);
 /// How long after the last send the route of a topic is kept.
-const MAX_UNUSED: Duration = Duration::from_secs(3_600);
+const MAX_UNUSED: Duration = Duration::from_hours(1);
 /// The initial backoff between the lookups that failed sends request, which keeps them from flooding the name
 /// servers. It doubles with each lookup, up to [`MAX_REQUEST_PAUSE`].
 const MIN_REQUEST_PAUSE: Duration = Duration::from_millis(100);

@@ -558,4 +558,4 @@ const FIRST_CHECK: Duration = Duration::from_secs(1);
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a queue falls back to rereading messages after a search by time was refused or ignored. The first
 /// pause is short, because one missing response may be a transient fault.
-const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
+const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_mins(10));

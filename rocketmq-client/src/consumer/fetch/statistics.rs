@@ -88,7 +88,7 @@ fn micros(time: Duration) -> u64 {
 const TOTALS: usize = Total::ProcessMicros as usize + 1;
 const RESOLUTION: Duration = Duration::from_secs(10);
 const MINUTE: Duration = Duration::from_secs(60);
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[cfg(test)]
 mod tests {

@@ -61,7 +61,6 @@
 //!   message, or if at most half of the window is free, unless it has just found its queue empty.
 
 use std::{
-    convert::Infallible,
     future::pending,
     num::NonZeroU32,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
@@ -808,7 +807,7 @@ impl<B: Buffered> Credit<'_, B> {
     /// Releases what a trial has reserved beyond a long poll, after [`TRIAL_TIME`], so that an unresponsive
     /// broker does not starve other requesters. Waits longer while the connection to `peer` is receiving
     /// data. Never returns: the requester polls this alongside its request.
-    pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
+    pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> ! {
         if let Kind::Trial { bytes } = &self.kind {
             // Boxed, to keep the future small for requests that are not trials.
             Box::pin(sleep(TRIAL_TIME)).await;

@@ -325,4 +325,4 @@ pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
 /// A request that takes longer than this to fail is not retried, because it delays leaving the other servers.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
 /// Caps the time until handlers are cancelled, so that adding it to an instant cannot overflow.
-const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3_600);
+const FOR_EVER: Duration = Duration::from_hours(365 * 24);

@@ -100,4 +100,4 @@ impl RequestHistory {
 /// The first pause is short, because the server may only have been slow.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), MAX_UNSERVED_PAUSE);
 /// The longest backoff, and so the longest time until a member uses a newly granted permission.
-const MAX_UNSERVED_PAUSE: Duration = Duration::from_secs(600);
+const MAX_UNSERVED_PAUSE: Duration = Duration::from_mins(10);

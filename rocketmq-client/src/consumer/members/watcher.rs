@@ -344,7 +344,7 @@ fn warn_of_incomparable(conflicts: &TopicConflicts, id: &str, member: &OtherMemb
 /// The pause before the first repeated question. It doubles with each one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause between questions, which keeps them far below a tenth of an idle consumer's requests.
-const MAX_PAUSE: Duration = Duration::from_secs(300);
+const MAX_PAUSE: Duration = Duration::from_mins(5);
 /// The longest pause between questions while the consumer waits.
 const MAX_WAITING_PAUSE: Duration = Duration::from_secs(10);
 /// How long a member that has not responded is left alone. Brokers drop a frozen member after 120 s.

@@ -618,5 +618,5 @@ impl StartTime {
 const SECOND_LOOK: Duration = Duration::from_secs(2);
 /// How long a queue waits for its master's response, if it would otherwise have to redeliver all its
 /// messages. This is longer than a master takes to restart.
-pub(super) const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
+pub(super) const MAX_MASTER_WAIT: Duration = Duration::from_mins(5);
 const STORE_ATTEMPTS: usize = 2;

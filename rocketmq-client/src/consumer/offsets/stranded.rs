@@ -305,9 +305,9 @@ impl<'a> Watch<'a> {
 /// its invisible time or retry delay, and the other kind of consumer can come back at any time.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 4;
-const MAX_PAUSE: Duration = Duration::from_secs(30 * 60);
+const MAX_PAUSE: Duration = Duration::from_mins(30);
 /// After this time, an obstacle that should have been temporary gets a warning.
-const OVERDUE: Duration = Duration::from_secs(10 * 60);
+const OVERDUE: Duration = Duration::from_mins(10);
 /// How long the group's offset must stay before unread messages until they count as stranded.
 const STANDSTILL: Duration = Duration::from_secs(10);
 /// The time limit for the move of each message.

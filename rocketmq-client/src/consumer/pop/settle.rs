@@ -447,7 +447,7 @@ enum NextAttempt {
 const MAX_COUNTED: usize = 1_024;
 /// How long the copy of a message from a batch record is retried in the background: longer than a broker
 /// restart.
-const MAX_COPY_TIME: Duration = Duration::from_secs(180);
+const MAX_COPY_TIME: Duration = Duration::from_mins(3);
 /// The backoff before a failed background ack is retried with a new timeout.
 const ACK_PAUSE: Duration = Duration::from_millis(500);
 /// The backoff between attempts to copy a message of a batch record.
@@ -462,4 +462,4 @@ const RELEASE_AFTER_EXIT: Duration = Duration::from_secs(1);
 pub(super) const MIN_INVISIBLE_TIME: Duration = Duration::from_secs(5);
 /// Brokers cannot schedule the end of a longer invisible time (`timerMaxDelaySec`), and redeliver the message
 /// at once if the time overflows.
-pub(super) const MAX_INVISIBLE_TIME: Duration = Duration::from_secs(3 * 24 * 60 * 60);
+pub(super) const MAX_INVISIBLE_TIME: Duration = Duration::from_hours(3 * 24);

@@ -118,7 +118,7 @@ impl Incidents {
 /// so that a broker that is still failing gets tried, and fails, within this time.
 const CALM: Duration = MAX_COOL_DOWN.saturating_mul(2);
 /// How long after its last fault an incident is forgotten, without logging a recovery.
-const MAX_AGE: Duration = Duration::from_secs(3_600);
+const MAX_AGE: Duration = Duration::from_hours(1);
 /// Bounds an incident's memory and log lines, since a peer can keep responding with new status codes.
 const MAX_TROUBLES: usize = 8;
 

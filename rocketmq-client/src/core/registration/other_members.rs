@@ -67,4 +67,4 @@ impl OtherMembers {
 
 /// How long a group counts as divided. A restarted broker lists nobody until the next heartbeats, and a
 /// member may be restarting.
-const MEMORY: Duration = Duration::from_secs(120);
+const MEMORY: Duration = Duration::from_mins(2);

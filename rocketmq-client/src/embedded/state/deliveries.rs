@@ -209,7 +209,7 @@ impl DeliveryTable {
 }
 
 /// The longest time for which a message is hidden. It keeps the clock from overflowing.
-const MAX_INVISIBLE: Duration = Duration::from_secs(365 * 24 * 3_600);
+const MAX_INVISIBLE: Duration = Duration::from_hours(365 * 24);
 /// Limits of the embedded broker: they bound the memory that groups can take.
 const MAX_UNACKED: usize = 1_000_000;
 const MAX_QUEUES: usize = 100_000;

@@ -2,7 +2,6 @@
 //! benchmark's grid. The counts include the broker, which is in the same runtime.
 
 use std::{
-    convert::Infallible,
     num::NonZeroUsize,
     sync::{
         Arc,
@@ -82,11 +81,7 @@ impl Handler {
             .spawn_batches(HANDLERS, max, BATCH_WAIT, move |batch| self.handle(batch, Arc::clone(&handled)))
     }
 
-    async fn handle(
-        self,
-        batch: impl AsRef<[ReceivedMessage]>,
-        handled: Arc<AtomicU64>,
-    ) -> Result<(), Infallible> {
+    async fn handle(self, batch: impl AsRef<[ReceivedMessage]>, handled: Arc<AtomicU64>) -> Result<(), !> {
         match self {
             Self::Single | Self::Batches => yield_now().await,
             // Boxed, to keep the future of the other handlers small.

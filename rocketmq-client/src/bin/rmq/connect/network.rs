@@ -1,6 +1,6 @@
 //! The network between this machine and the brokers: a proxy, and the address map.
 
-use std::{convert::Infallible, env, fmt, str::FromStr, sync::Arc};
+use std::{env, fmt, str::FromStr, sync::Arc};
 
 use clap::Args;
 use rocketmq_transport::{
@@ -55,9 +55,9 @@ impl ProxyText {
 }
 
 impl FromStr for ProxyText {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
+    fn from_str(text: &str) -> Result<Self, !> {
         Ok(Self(text.to_owned()))
     }
 }

@@ -48,7 +48,7 @@ pub(crate) fn period(text: &str) -> Result<Duration, &'static str> {
     let parsed = count.trim().parse::<f64>().ok().zip(time);
     parsed
         .and_then(|(count, time)| Duration::try_from_secs_f64(time.as_secs_f64() / count).ok())
-        .filter(|period| !period.is_zero() && *period <= Duration::from_secs(24 * 3_600))
+        .filter(|period| !period.is_zero() && *period <= Duration::from_hours(24))
         .ok_or("expected a rate such as 100, 100/s or 5/m, from one per day to a billion per second")
 }
 

@@ -131,7 +131,7 @@ impl fmt::Debug for FetchedList {
 }
 
 /// The interval of the fetches (`MQClientInstance.startScheduledTask`).
-const INTERVAL: Duration = Duration::from_secs(120);
+const INTERVAL: Duration = Duration::from_mins(2);
 /// The timeout of one fetch (`DefaultTopAddressing`).
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum time between two fetches.

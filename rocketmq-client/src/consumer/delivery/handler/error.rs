@@ -40,7 +40,7 @@ type Cause = Box<dyn Error + Send + Sync>;
 /// async fn bill(message: ReceivedMessage) -> Result<(), HandlerError> {
 ///     let account = str::from_utf8(message.body()).map_err(HandlerError::dead_letter)?;
 ///     if !charge(account).await? {
-///         return Err(HandlerError::retry_after(Duration::from_secs(600), "the account is empty"));
+///         return Err(HandlerError::retry_after(Duration::from_mins(10), "the account is empty"));
 ///     }
 ///     Ok(())
 /// }

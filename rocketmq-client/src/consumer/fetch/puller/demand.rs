@@ -9,7 +9,7 @@
 //!   they wait for stuck ordering keys, they are *deferred*: dropped now and pulled again later, so that
 //!   other keys can make progress.
 
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{pin::pin, time::Duration};
 
 use tokio::time::{sleep, timeout};
 
@@ -55,7 +55,7 @@ async fn until_room(queue: &Queue, offset: i64) -> usize {
 
 /// Checks periodically why `queue` cannot be pulled, and logs or resolves the stall. Never returns: [`wait`]
 /// drops this future once there is capacity.
-async fn handle_stalls(queue: &Queue) -> Infallible {
+async fn handle_stalls(queue: &Queue) -> ! {
     let mut finished_before = queue.read(|state| state.lifecycle.finished());
     let mut stuck_for = Duration::ZERO;
     loop {

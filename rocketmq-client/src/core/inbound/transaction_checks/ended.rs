@@ -170,7 +170,7 @@ impl EndedTransactions {
 
 /// How long brokers check a transaction by default: 15 times, once a minute in version 4. A commit that is
 /// still unconfirmed then has lost its response, or another producer has answered its check.
-const CHECK_PERIOD: Duration = Duration::from_secs(15 * 60);
+const CHECK_PERIOD: Duration = Duration::from_mins(15);
 /// Enough for a minute at 1,000 commits per second behind a proxy, where only a broker's check confirms a
 /// commit.
 const MAX_UNCONFIRMED: usize = 65_536;
