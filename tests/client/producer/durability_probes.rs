@@ -52,7 +52,8 @@ pub(crate) async fn send_list(
                 }
                 pending.push(producer.submit(message).await);
             }
-            join_all(pending.into_iter().map(async |pending| pending?.await.map(drop))).await
+            // With an async closure, an incremental build crashes rustc 1.100.1.
+            join_all(pending.into_iter().map(|pending| async { pending?.await.map(drop) })).await
         }
     }
 }
