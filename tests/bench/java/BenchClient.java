@@ -109,25 +109,16 @@ public abstract class BenchClient {
 
     private static BenchClient create(String role, Map<String, String> options) {
         int inFlight = Integer.parseInt(options.get("--in-flight"));
-        switch (role) {
-            case "producer":
-            case "batching-producer":
-                return new Producing(inFlight, body(options));
-            case "compressing-producer":
-                return new Producing(inFlight, json(options));
-            case "ordered-producer":
-                return new Ordering(body(options));
-            case "transactions":
-                return new Committing(inFlight, body(options));
-            case "consumer":
-                return new Consuming(options, false);
-            case "tuned-consumer":
-                return new Consuming(options, false).tuned();
-            case "pop-consumer":
-                return new Consuming(options, true);
-            default:
-                throw new IllegalArgumentException(role);
-        }
+        return switch (role) {
+            case "producer", "batching-producer" -> new Producing(inFlight, body(options));
+            case "compressing-producer" -> new Producing(inFlight, json(options));
+            case "ordered-producer" -> new Ordering(body(options));
+            case "transactions" -> new Committing(inFlight, body(options));
+            case "consumer" -> new Consuming(options, false);
+            case "tuned-consumer" -> new Consuming(options, false).tuned();
+            case "pop-consumer" -> new Consuming(options, true);
+            default -> throw new IllegalArgumentException(role);
+        };
     }
 
     /** An empty line announces the first response. */

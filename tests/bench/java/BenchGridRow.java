@@ -59,7 +59,7 @@ public final class BenchGridRow {
         } else {
             consumer.registerMessageListener((MessageListenerConcurrently) (batch, context) -> {
                 handle(batch);
-                boolean fails = hasFailures && batch.get(0).getQueueOffset() % FAILING == 0;
+                boolean fails = hasFailures && batch.getFirst().getQueueOffset() % FAILING == 0;
                 return fails ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
@@ -72,17 +72,10 @@ public final class BenchGridRow {
             for (String line; (line = input.readLine()) != null; ) {
                 String[] words = line.split(" ");
                 switch (words[0]) {
-                    case "join":
-                        cell = new BenchGridRow(Boolean.parseBoolean(words[2]), words[3], words[4], words[5], words[6]);
-                        break;
-                    case "lap":
-                        cell.await(Long.parseLong(words[1]), Long.parseLong(words[2]));
-                        break;
-                    case "leave":
-                        cell.consumer.shutdown();
-                        break;
-                    default:
-                        throw new IllegalArgumentException(line);
+                    case "join" -> cell = new BenchGridRow(Boolean.parseBoolean(words[2]), words[3], words[4], words[5], words[6]);
+                    case "lap" -> cell.await(Long.parseLong(words[1]), Long.parseLong(words[2]));
+                    case "leave" -> cell.consumer.shutdown();
+                    default -> throw new IllegalArgumentException(line);
                 }
                 System.out.println(cell.lap());
             }

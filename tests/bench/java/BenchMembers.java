@@ -44,25 +44,25 @@ public final class BenchMembers {
     }
 
     private String execute(String[] words) throws Exception {
-        switch (words[0]) {
-            case "concurrent":
-            case "ordered":
-                return measure(words[0], consumer(words), Long.parseLong(words[4]));
-            case "join":
+        return switch (words[0]) {
+            case "concurrent", "ordered" -> measure(words[0], consumer(words), Long.parseLong(words[4]));
+            case "join" -> {
                 join(consumer(words));
-                return "null";
-            case "leave":
+                yield "null";
+            }
+            case "leave" -> {
                 joined.pop().shutdown();
-                return "null";
-            case "deliveries":
+                yield "null";
+            }
+            case "deliveries" -> {
                 synchronized (deliveries) {
                     String text = deliveries.toString();
                     deliveries.clear();
-                    return text;
+                    yield text;
                 }
-            default:
-                throw new IllegalArgumentException(words[0]);
-        }
+            }
+            default -> throw new IllegalArgumentException(words[0]);
+        };
     }
 
     /** Each consumer gets an instance name of its own, and so its own connections. */

@@ -43,18 +43,13 @@ public final class BenchSender {
             for (String line; (line = input.readLine()) != null; ) {
                 String[] words = line.split(" ");
                 switch (words[0]) {
-                    case "start":
+                    case "start" -> {
                         sender = new BenchSender(Boolean.parseBoolean(arguments[0]), words[1], words[2], words[3], Integer.parseInt(words[4]));
                         System.out.println("null");
-                        break;
-                    case "send":
-                        sender.begin();
-                        break;
-                    case "finish":
-                        System.out.println(sender.finish());
-                        break;
-                    default:
-                        throw new IllegalArgumentException(line);
+                    }
+                    case "send" -> sender.begin();
+                    case "finish" -> System.out.println(sender.finish());
+                    default -> throw new IllegalArgumentException(line);
                 }
             }
         } catch (Exception failure) {

@@ -5,14 +5,13 @@ import java.lang.management.ManagementFactory;
 import java.nio.file.Files;
 import java.util.Arrays;
 import java.util.List;
-import java.util.stream.Collectors;
 
 /** The times that a measurement reads at its start and its end. */
 final class Clocks {
     private static final OperatingSystemMXBean SYSTEM =
         (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
     private static final List<File> COMPILERS = Arrays.stream(new File("/proc/self/task").listFiles())
-        .filter(thread -> read(thread, "comm").contains(" CompilerThre")).collect(Collectors.toList());
+        .filter(thread -> read(thread, "comm").contains(" CompilerThre")).toList();
 
     private Clocks() {}
 

@@ -173,6 +173,7 @@ fn compile(version: &str, jars: &Path, sources: &[&Path]) -> Result<PathBuf, Har
     cache::cached(version, "classes", sources, |target| {
         let mut compiler = watched("javac");
         compiler.args(jvm::QUICK_JVM.map(|option| format!("-J{option}"))).args(["-nowarn", "-proc:none"]);
+        compiler.args(["--release", "25"]);
         compiler.arg("-cp").arg(jars.join("*")).arg("-d").arg(target).args(sources);
         run("javac", compiler, target, COMPILE_LIMIT).map(drop)
     })

@@ -7,9 +7,7 @@ use std::{io, process::ExitStatus, time::Duration};
 #[non_exhaustive]
 pub enum HarnessError {
     /// A program is not installed.
-    #[error(
-        "cannot find {program}: install a JDK (11 or later) and Maven, in Debian default-jdk-headless and maven"
-    )]
+    #[error("cannot find {program}: these tests need JDK 25 and Maven 3.10, and some need Go 1.27")]
     NoTool {
         /// Its name.
         program: String,

@@ -36,11 +36,14 @@ pub(crate) const QUICK_JVM: [&str; 5] = [
     "-XX:-BytecodeVerificationRemote",
 ];
 
-const FIXED: [&str; 7] = [
+const FIXED: [&str; 9] = [
     "-XX:-UsePerfData",
     "-Drocketmq.client.logUseSlf4j=true",
     // A process that is still loading its classes can miss the default of 3 s.
     "-Dcom.rocketmq.remoting.client.connect.timeout=30000",
+    // Netty loads native code and uses `Unsafe`, and Java would warn of both.
+    "--enable-native-access=ALL-UNNAMED",
+    "--sun-misc-unsafe-memory-access=allow",
     // Version 4 needs these options to unmap files.
     "--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
     "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED",

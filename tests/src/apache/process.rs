@@ -355,10 +355,10 @@ mod tests {
     }
 
     #[test]
-    fn the_error_of_a_missing_program_has_the_package_to_install() {
+    fn the_error_of_a_missing_program_names_what_to_install() {
         let folder = RunFolder::new().unwrap();
         let command = watched("no-such-program");
         let error = run("no-such-program", command, folder.path(), Duration::MAX).unwrap_err().to_string();
-        assert!(error.contains("cannot find no-such-program") && error.contains("maven"), "{error}");
+        assert!(error.contains("cannot find no-such-program") && error.contains("Maven"), "{error}");
     }
 }
