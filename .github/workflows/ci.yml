@@ -33,15 +33,6 @@ jobs:
       - run: cargo run --locked -p rocketmq-client --features cli --bin rmq -- produce --embedded --topic demo --count 10000
       - run: cargo test --locked -p rocketmq-transport -p rocketmq-client --all-features --lib --test end_to_end_deadline
 
-  lowest-rust:
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v5
-      - run: rustup toolchain install
-      - uses: Swatinem/rust-cache@v2
-      - run: tests/scripts/platforms lowest
-
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 20
@@ -51,16 +42,17 @@ jobs:
       - run: python3 -m pip install --require-hashes --no-deps --target target/tools --requirement tests/scripts/tools.txt
       - run: target/tools/bin/cargo-deny check advisories
 
-  # As root on Debian, tests/run installs what it needs.
+  # As root on Debian, tests/run installs its other tools.
   all-steps:
     runs-on: ubuntu-latest
-    container: { image: "rust:bookworm", options: --init }
+    container: { image: "rust:trixie", options: --init }
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - run: git config --global safe.directory "$PWD" && rustup toolchain install
+      - uses: ./.github/actions/languages
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: ~/.m2
@@ -74,23 +66,19 @@ jobs:
       matrix:
         command: [tests/run --all, tests/versions/run, tests/soak/run, tests/scripts/week, tests/fuzz/run, tests/mutants/run, tests/scripts/platforms]
     runs-on: ubuntu-latest
-    container: { image: "rust:bookworm", options: --init }
+    container: { image: "rust:trixie", options: --init }
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - run: git config --global safe.directory "$PWD" && rustup toolchain install
+      - uses: ./.github/actions/languages
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.command }}
           cache-directories: ~/.cache/rocketmq-rust
       - run: tests/run tools
-      - if: matrix.command == 'tests/run --all'
-        uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
       - if: matrix.command == 'tests/scripts/platforms'
         run: apt-get install -y --no-install-recommends wine wine64 gcc-mingw-w64-x86-64-win32
       - run: ${{ matrix.command }}

@@ -50,7 +50,7 @@ def build(sources, functions, tree, programs, unviable):
         print(f"building without {len(unviable)} unviable mutants")
         files, places = insert(sources, functions, unviable)
         tree.write(files)
-        cargo = subprocess.run(command, cwd=tree.path, env=env, capture_output=True, text=True)
+        cargo = subprocess.run(command, cwd=tree.path, env=env, capture_output=True, text=True, check=False)
         lines = [json.loads(line) for line in cargo.stdout.splitlines()]
         if cargo.returncode == 0:
             return {line["target"]["name"]: line for line in lines if line.get("executable") and line["profile"]["test"]}
