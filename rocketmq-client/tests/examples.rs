@@ -16,10 +16,10 @@ use tokio::{process::Command, time::timeout};
 
 /// The program of an example, which must be newer than its `source`.
 fn program(name: &str, source: &Path) -> PathBuf {
-    // `target/debug/deps/examples-…` is this test, and `target/debug/examples` has the examples.
+    // This test is in `target/debug/build/…`, and `target/debug/examples` has the examples.
     let test = env::current_exe().expect("the path of this test");
-    let profile = test.parent().and_then(Path::parent).expect("the folder of the profile");
-    let program = profile.join("examples").join(format!("{name}{}", env::consts::EXE_SUFFIX));
+    let build = test.ancestors().find(|folder| folder.ends_with("build")).expect("cargo's build folder");
+    let program = build.with_file_name("examples").join(format!("{name}{}", env::consts::EXE_SUFFIX));
     let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
     assert!(
         modified(&program) >= modified(source),
