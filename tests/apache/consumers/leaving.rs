@@ -1,7 +1,7 @@
 //! A broker that handles a heartbeat after its connection has closed lists the member for two minutes. A
 //! group's first heartbeat is slow, because it creates the retry topic.
 
-use std::time::Duration;
+use std::{iter::successors, time::Duration};
 
 use rocketmq_client::AdminError;
 use rocketmq_tests::any_consumer::AnyConsumer;
@@ -18,8 +18,11 @@ async fn a_job_that_ends_right_after_its_shutdown_leaves_no_member() {
     const TOPIC: &str = "short-jobs";
     let cluster = cluster_for_consumers();
     cluster.create_topic(TOPIC, 1).unwrap();
-    let groups = Vec::from_iter((0..24).map(|number| format!("short-job-{number}")));
-    for (number, group) in (0..).zip(&groups) {
+    // Some of the jobs end during their first heartbeat, however slow the machine is.
+    let limits = successors(Some(0), |&ms| (ms < 10_000).then_some(ms + if ms < 24 { 1 } else { ms / 2 }));
+    let limits = Vec::from_iter(limits.map(Duration::from_millis));
+    let groups = Vec::from_iter((0..limits.len()).map(|number| format!("short-job-{number}")));
+    for (number, group) in groups.iter().enumerate() {
         let job = async {
             let client = client(cluster);
             let consumer = if number % 2 == 0 {
@@ -27,8 +30,7 @@ async fn a_job_that_ends_right_after_its_shutdown_leaves_no_member() {
             } else {
                 AnyConsumer::Pop(client.pop_consumer(&**group, TOPIC).build().unwrap())
             };
-            // Some of the jobs end during their first heartbeat.
-            drop(timeout(Duration::from_millis(number), consumer.start()).await);
+            drop(timeout(limits[number], consumer.start()).await);
             consumer.shutdown(BUDGET).await;
         };
         // The end of the runtime closes the connections, as that of a process does.
@@ -44,5 +46,6 @@ async fn a_job_that_ends_right_after_its_shutdown_leaves_no_member() {
             found => members.push(Vec::from_iter(found.unwrap().members.into_iter().map(|it| it.id))),
         }
     }
-    assert!(!members.is_empty() && members.iter().all(Vec::is_empty), "{members:?}");
+    assert!(!members.is_empty(), "no job has registered");
+    assert!(members.iter().all(Vec::is_empty), "{members:?}");
 }
