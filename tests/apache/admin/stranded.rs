@@ -57,7 +57,7 @@ async fn a_look_at_one_message_leaves_the_others_to_the_next_member() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn without_a_mode_the_command_pops_beside_a_pop_consumer_and_refuses_beside_one_that_pulls() {
     let cluster = cluster_for_consumers();
     for case in cases(cluster, "stranded-beside", 1, &[Kind::Pop, Kind::Pull]) {
@@ -71,7 +71,7 @@ async fn without_a_mode_the_command_pops_beside_a_pop_consumer_and_refuses_besid
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_of_another_topic_does_not_decide_the_mode() {
     let cluster = cluster_for_consumers();
     let case = cases(cluster, "stranded-elsewhere", 1, &[Kind::Pull]).remove(0);

@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use rocketmq_client::{Message, MessageFilter};
 use rocketmq_tests::apache::{Cluster, Process, wait_for};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    time::{sleep, timeout},
+};
 
 use crate::{
     pop::basics::{PATIENCE, send},
@@ -59,8 +62,10 @@ pub(crate) fn java_member(cluster: &Cluster, group: &str, subscriptions: &[&str]
     java
 }
 
-/// The ids of the members of `group`, once it has one.
+/// The ids of the members of `group`, once it has one. It blocks, so our consumers need another thread for
+/// their heartbeats.
 pub(crate) fn wait_for_member(cluster: &Cluster, group: &str) -> Vec<String> {
+    assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread);
     let list = || cluster.request(0, 38, &[("consumerGroup", group)], "").map_err(|error| error.to_string());
     let list = wait_for("a member", PATIENCE, list).unwrap_or_else(|error| panic!("{error}"));
     let mut list: serde_json::Value = serde_json::from_str(&list).expect("JSON");
