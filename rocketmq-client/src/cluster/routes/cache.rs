@@ -13,7 +13,7 @@ use super::{
     name_servers::NameServers,
     publish::{PublishBroker, PublishRoute},
     topic::CachedTopic,
-    unlisted::HEARD_WITHIN,
+    unlisted::responds,
 };
 use crate::{
     address::{AddressTranslation, broker::BrokerAddress},
@@ -159,14 +159,19 @@ impl Routes {
     /// The last master of a `broker` that has left the route of `topic`, as long as the connection to it
     /// lasts.
     pub(crate) fn unlisted_master(&self, topic: &str, broker: &str) -> Option<Peer> {
-        self.topics().get(topic)?.unlisted.get(broker, &self.0.servers.transport)
+        let topics = self.topics();
+        let cached = topics.get(topic)?;
+        if cached.route.as_ref()?.lists(broker) {
+            // A replica keeps the queues in the route, so consumers do not give them up.
+            return None;
+        }
+        cached.unlisted.get(broker, &self.0.servers.transport).map(|master| master.peer.clone())
     }
 
     /// Whether a broker still responds although the name server does not list it, as happens after a name
     /// server restart.
     pub(crate) fn runs_unlisted(&self, topic: &str, broker: &str) -> bool {
-        let Some(master) = self.unlisted_master(topic, broker) else { return false };
-        self.0.servers.transport.last_received(&master).is_some_and(|at| at.elapsed() < HEARD_WITHIN)
+        self.unlisted_master(topic, broker).is_some_and(|master| responds(&master, &self.0.servers.transport))
     }
 
     /// Whether the broker of `queue` and all its replicas are missing from the cached route. Always false for

@@ -259,15 +259,16 @@ impl Routes {
         let mut has_changed = false;
         let old = topics.get(topic).and_then(|cached| cached.publish.clone());
         if let Some(cached) = topics.get_mut(topic) {
-            if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
-                cached.unlisted.update(old, &found.route, &self.0.servers.transport);
-            }
+            let transport = &self.0.servers.transport;
             let now = Instant::now();
             // The addresses in a route that was not kept fresh may have changed hands.
             let fresh = old.as_ref().filter(|_| now < cached.fresh_until);
+            if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
+                cached.unlisted.update(old, fresh, &found.route, transport, now);
+            }
             has_changed = cached.settle(topic, &mut outcome, self.0.key_hold, now);
-            if let Ok(FoundRoute { route, publish: Ok(new), .. }) = &outcome {
-                cached.absences.update(fresh, new, route, &self.0.servers.transport, now);
+            if let Ok(FoundRoute { publish: Ok(new), .. }) = &outcome {
+                cached.absences.update(new, &cached.unlisted, transport, now);
             }
             if cached.route.is_none() {
                 topics.remove(topic);

@@ -45,7 +45,8 @@ impl Routes {
         self.request_refresh(queue.shared_topic());
         let mut topics = self.topics();
         let Some(cached) = topics.get_mut(queue.topic()) else { return HeldBroker::Overdue };
-        match cached.absences.state(queue.broker(), patience, &self.0.servers.transport, now) {
+        let master = cached.unlisted.get(queue.broker(), &self.0.servers.transport);
+        match cached.absences.state(queue.broker(), master, patience, now) {
             HeldBroker::Overdue if cached.is_being_checked(now) => HeldBroker::Doubtful,
             state => state,
         }
