@@ -11,6 +11,7 @@ mod durability;
 mod durability_probes;
 mod evidence;
 mod failure_log;
+mod first_batches;
 mod guarantees;
 mod hedging;
 mod keyless_messages;

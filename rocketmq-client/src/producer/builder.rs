@@ -428,17 +428,18 @@ impl ProducerBuilder {
         let transactions = client.add_transaction_checker(&member, self.transaction_checker);
         let mut limits = self.auto_batch.unwrap_or_default();
         limits.max_bytes = limits.max_bytes.min(settings.max_message_size);
+        let permits = self.max_in_flight.map(SendPermits::new);
         Ok(ProducerState {
             member,
             transactions,
             keys: UniqueKeys::at(client.identity.address),
             keyless: KeylessTopics::new(client.routes.clone()),
             client,
-            batcher: Batcher::new(limits, self.max_submitted, settings.timeout),
+            batcher: Batcher::new(limits, self.max_submitted, settings.timeout, permits.as_ref()),
             batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             response_time: ResponseTime::default(),
-            permits: self.max_in_flight.map(SendPermits::new),
+            permits,
             settings,
             before_send: self.before_send,
             metrics: ProducerMetrics::new(),

@@ -81,6 +81,10 @@ impl Producer {
     /// call wait, and this wait has no time limit. If a route change has moved the key to another queue, the
     /// call also waits for the key's earlier messages.
     ///
+    /// The first messages without [keys](Message::with_keys) go alone, since a compacted topic refuses them
+    /// only then. Until one has its response, the call accepts one for each queue if they have sharding keys.
+    /// Until one is stored, it accepts 128 without sharding keys, or `max_in_flight` if that is less.
+    ///
     /// This adapts to links of about 100 kB/s or more, but accepted messages can time out if the link
     /// suddenly slows down. If slow responses limit the throughput, raise `timeout`. All topics share the
     /// capacity, so give a topic its own producer if another topic's brokers must not hold it up.
@@ -394,8 +398,12 @@ impl<'p> Submission<'p> {
             permits.stalled = None;
         }
         let joined = match &queue {
-            None => batcher.join_unordered(entry, joining, places),
-            Some(queue) => batcher.join_ordered(queue, entry, joining, places),
+            None => batcher.join_unordered(entry, joining, places, &producer.keyless),
+            Some(queue) => batcher.join_ordered(queue, entry, joining, places, || {
+                // The queue of a static topic does not name its broker.
+                let broker = route.find(queue).map_or(queue.broker(), |broker| broker.name());
+                producer.keyless.has_stored(queue.topic(), broker).is_some()
+            }),
         };
         let (slot, needs_task) = match joined {
             Ok(joined) => joined,

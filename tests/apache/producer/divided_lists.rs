@@ -29,6 +29,10 @@ async fn messages_without_keys_get_no_receipt_from_a_compacted_topic() {
     let producer = started(producer(cluster.namesrv()).auto_batch(AutoBatch::default())).await;
     let keyless = vec![Message::new(topic, "apples"); 20];
     assert_eq!(publish(&producer, &keyless).await, 0);
+    let with_sharding_key = |key: u8| keyless[0].clone().with_sharding_key(key.to_string()).unwrap();
+    // A producer waits for the first response only once, so this needs a new one.
+    let ordered = started(self::producer(cluster.namesrv())).await;
+    assert_eq!(publish(&ordered, &Vec::from_iter((0..20).map(with_sharding_key))).await, 0);
     assert!(join_all(keyless.iter().map(|it| producer.send(it.clone()))).await.iter().all(Result::is_err));
     for sent in producer.send_batches(&keyless, BatchLimits::default(), SendOptions::default()).await.unwrap()
     {

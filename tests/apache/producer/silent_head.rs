@@ -12,7 +12,7 @@ use crate::support::{
     setup::{BUDGET, cluster_for_consumers, started},
 };
 
-/// Submits 20 messages. Also returns the log of their requests and of the questions about the topic.
+/// Submits 20 messages. Also returns the log of their requests.
 async fn submit_behind_silent_head(
     cluster: &Cluster,
     topic: &'static str,
@@ -29,12 +29,12 @@ async fn submit_behind_silent_head(
                 header["flag"] = ONEWAY.into();
                 seen.push("head");
             }
-            Some(351) => seen.push("question"),
+            Some(310) => seen.push("single"),
             _ => {}
         }
         async { header }
     });
-    // Without duplicates, no second request can end the wait for the head.
+    // Without duplicates, no second request is made for the head.
     let producer = client.producer("apache-suite").timeout(BUDGET).duplicates(Duplicates::Forbid);
     let producer = started(producer.topics([topic])).await;
     let mut pending = Vec::new();
@@ -45,6 +45,10 @@ async fn submit_behind_silent_head(
     (pending, requests)
 }
 
+fn unbatched() -> Vec<&'static str> {
+    [&["head"][..], &["single"; 19]].concat()
+}
+
 #[tokio::test]
 async fn the_rest_of_a_first_batch_is_confirmed_while_its_head_has_no_response() {
     let (cluster, topic) = (cluster_for_consumers(), "silent-head");
@@ -52,7 +56,7 @@ async fn the_rest_of_a_first_batch_is_confirmed_while_its_head_has_no_response()
     let (mut pending, requests) = submit_behind_silent_head(cluster, topic).await;
     let rest = join_all(pending.split_off(1)).await;
     assert!(rest.iter().all(Result::is_ok), "{rest:?}");
-    assert_eq!(*requests.lock().unwrap(), ["head", "question", "batch"]);
+    assert_eq!(*requests.lock().unwrap(), unbatched());
     assert_eq!(cluster.dump(topic).unwrap().len(), 20);
 }
 
@@ -63,5 +67,5 @@ async fn a_compacted_topic_gives_no_receipt_while_the_head_has_no_response() {
     let (pending, requests) = submit_behind_silent_head(cluster, topic).await;
     let outcomes = join_all(pending).await;
     assert!(outcomes.iter().all(Result::is_err), "{outcomes:?}");
-    assert_eq!(*requests.lock().unwrap(), ["head", "question"]);
+    assert_eq!(*requests.lock().unwrap(), unbatched());
 }

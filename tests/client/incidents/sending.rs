@@ -153,7 +153,7 @@ pub(super) async fn lose_batches(pause: Duration) {
     let mut shop = Shop::connected(&["a"]).await;
     shop.producer =
         shop.client.producer("batches").auto_batch(AutoBatch::default()).build().expect("valid settings");
-    // Without keys, a new producer's batches would wait behind their first message, and expire in admission.
+    // Without keys, a new producer's batches would fall apart.
     shop.message = shop.message.with_keys(["key"]);
     shop.host.fail(ANY, Fault::Lose);
     let mut sends = JoinSet::new();

@@ -54,7 +54,7 @@ async fn a_retry_leaves_out_the_expired_messages_and_the_later_ones_of_their_key
     // The last three wait for the first one, and share the next request.
     for (pause, key, body) in [(0, "a", "1"), (100, "c", "2"), (1_200, "c", "3"), (0, "e", "4")] {
         sleep(pause * MS).await;
-        let keyed = Message::new("orders", body).with_sharding_key(key).unwrap();
+        let keyed = Message::new("orders", body).with_keys(["k"]).with_sharding_key(key).unwrap();
         pending.push(producer.submit(keyed).await.unwrap());
     }
     let results = join_all(pending).await;

@@ -149,8 +149,9 @@ fn a_submitted_message_that_was_in_flight_when_its_runtime_ended_stays_unknown()
     network.peer("a:1", |_, number| if number == 0 { Reply::Silence } else { answer(13, "illegal") });
     let producer = network.producer().timeout(60_000 * MS).build().unwrap();
     let (first, second) = (runtime(), runtime());
-    drop(first.block_on(producer.submit(message())).unwrap());
-    let pending = second.block_on(producer.submit(message())).unwrap();
+    // With keys, both messages share the first request.
+    drop(first.block_on(producer.submit(message().with_keys(["k"]))).unwrap());
+    let pending = second.block_on(producer.submit(message().with_keys(["k"]))).unwrap();
     first.block_on(async { sleep(50 * MS).await });
     drop(first);
     let error = second.block_on(pending).unwrap_err();

@@ -381,7 +381,8 @@ async fn a_message_that_expires_in_a_batch_takes_only_its_own_key_with_it() {
     let mut pending = Vec::new();
     // The last three share the second request.
     for key in ["first", "old", "old", "young"] {
-        pending.push(producer.submit(message().with_sharding_key(key).unwrap()).await.unwrap());
+        let keyed = message().with_keys(["k"]).with_sharding_key(key).unwrap();
+        pending.push(producer.submit(keyed).await.unwrap());
         sleep(100 * MS).await;
     }
     let results = futures_util::future::join_all(pending).await;

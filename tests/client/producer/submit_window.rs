@@ -181,7 +181,7 @@ async fn a_message_waits_for_only_one_request_of_its_queue() {
     let producer = network.producer().auto_batch(batches_of(1)).build().unwrap();
     let mut pending = Vec::new();
     for message in lines(4, 10, 1) {
-        pending.push(producer.submit(message).await.unwrap());
+        pending.push(producer.submit(message.with_keys(["k"])).await.unwrap());
     }
     let outcomes = join_all(pending).await.into_iter().map(|sent| sent.unwrap().elapsed().as_millis());
     assert_eq!(Vec::from_iter(outcomes), [900, 1_800, 1_800, 1_800]);

@@ -111,7 +111,8 @@ impl JoinedSend<'_> {
             let sent = boxed(async move {
                 history.enter(Stage::Route);
                 let sent = confirmed(&spec, &mut history).await;
-                sent.inspect(|receipt| spec.producer.keyless.record(&spec.message, receipt.queue()))
+                spec.producer.keyless.record(&spec.message, &sent);
+                sent
             });
             Some(sent.await)
         })

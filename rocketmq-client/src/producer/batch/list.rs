@@ -128,14 +128,12 @@ pub(super) async fn request(
     let result = boxed(execute(spec, history, retries)).await;
     let result = history.finish(spec, result);
     let division = retries.take_division();
-    match (&result, spec.kind) {
-        (Ok(receipt), MessageKind::Single) => producer.keyless.record(&spec.message, receipt.queue()),
-        (Err(error), MessageKind::Batch) => {
-            if let Some(bytes) = error.smaller_batch() {
-                producer.batcher.size_limit.lower(bytes, producer.member.group());
-            }
-        }
-        _ => {}
+    if spec.kind == MessageKind::Single {
+        producer.keyless.record(&spec.message, &result);
+    } else if let Err(error) = &result
+        && let Some(bytes) = error.smaller_batch()
+    {
+        producer.batcher.size_limit.lower(bytes, producer.member.group());
     }
     BatchEnd { keys: Vec::new(), began, result, division, left: None }
 }

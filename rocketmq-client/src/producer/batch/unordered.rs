@@ -4,12 +4,12 @@
 //! [`BatchTask`].
 //!
 //! 1. The task waits for more messages, and for a [`BatchPermit`], which counts a topic's batches in flight.
-//! 2. The task sends the messages in one request, or in several if brokers have refused that size, or if one
-//!    message has to go first (`policy/division.rs`).
+//! 2. The task sends the messages in one request, or in several if brokers have refused that size, or if the
+//!    picked broker may not get the whole batch (`policy/division.rs`).
 //! 3. If a request is rejected, its messages are sent one by one.
 //! 4. The task's `Drop` marks the batch as finished.
 
-use std::{future::pending, iter, pin::pin, sync::Arc};
+use std::{iter, sync::Arc};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -24,18 +24,16 @@ use super::{
     sending::{BatchSender, Sending, is_late},
 };
 use crate::{
+    message::queue::MessageQueue,
     producer::{
-        outcome::{error::SendError, error_kind::SendErrorKind},
-        policy::{
-            division::{Division, DivisionCause},
-            plan::{self, Alternative},
-        },
+        policy::division::{Division, DivisionCause},
         state::{
             ProducerState,
-            batch::{Batch, BatchEnd, Origin},
+            batch::{Batch, Origin},
             batcher::MAX_PERMIT_WAIT,
             in_flight::BatchPermit,
             keyless::is_keyless,
+            permits::SendPermits,
         },
     },
     runtime::{
@@ -43,10 +41,6 @@ use crate::{
         time::until,
     },
 };
-
-/// Brokers are asked for the topic's settings once a head without keys has used this fraction of its time. So
-/// a healthy cluster gets no request for which the account may lack the permission.
-const QUESTION_DELAY_DIVISOR: u32 = 30;
 
 /// Sends a batch. If the runtime shuts down, `Drop` respawns the task on another caller's runtime, or else
 /// fails the remaining messages.
@@ -114,93 +108,63 @@ impl BatchTask {
     /// Sends messages in one request. Returns those that need further requests, to be made at the same time.
     async fn send<'a>(&'a self, mut sending: Sending<'a>) -> Vec<Sending<'a>> {
         let mut end = sending.request().await;
-        if let Some(division) = end.division.take() {
-            return boxed(self.divide(sending, *division, end)).await;
-        }
+        let division = end.division.take();
         // A broker rejects a whole batch for one bad message. A single message has been tried alone already.
-        if end.keys.len() == 1 || !end.is_rejected() {
+        if division.is_none() && (end.keys.len() == 1 || !end.is_rejected()) {
             sending.deliver_outcome(end);
             return Vec::new();
         }
-        self.separate(sending, end)
-    }
-
-    /// Gives each message a request of its own after the rejection in `end`.
-    fn separate<'a>(&'a self, mut sending: Sending<'a>, mut end: BatchEnd) -> Vec<Sending<'a>> {
         let now = Instant::now();
         // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn
         // messages, and those with too little time left, fail with the shared request's error.
-        sending.fail_except(&mut end, |entry| {
-            self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
-        });
-        sending.entries.drain(..).map(|entry| self.sender().sending(vec![entry])).collect()
+        sending.fail_except(&mut end, |entry| self.batch.is_wanted(entry) && !is_late(entry, now));
+        match division {
+            Some(division) if sending.entries.len() > 1 => boxed(self.divide(sending, *division)).await,
+            _ => self.separate(sending, usize::MAX),
+        }
     }
 
-    /// Takes one message out of `rest` as its head. Returns what is still to be sent.
-    async fn divide<'a>(
-        &'a self,
-        mut rest: Sending<'a>,
-        division: Division,
-        mut end: BatchEnd,
-    ) -> Vec<Sending<'a>> {
-        let Division { cause, queue, alternative } = division;
-        let keyless = || rest.entries.iter().position(|entry| is_keyless(&entry.message));
-        let index = (cause == DivisionCause::Keyless).then(keyless).flatten().unwrap_or(0);
+    /// Gives each of the first `count` messages a request of its own. Any others stay together.
+    fn separate<'a>(&'a self, mut rest: Sending<'a>, count: usize) -> Vec<Sending<'a>> {
+        let alone = rest.entries.drain(..count.min(rest.entries.len()));
+        let mut parts = Vec::from_iter(alone.map(|entry| self.sender().sending(vec![entry])));
+        if !rest.entries.is_empty() {
+            parts.push(rest);
+        }
+        parts
+    }
+
+    /// Takes one message out of `rest` as the head, which goes to the picked queue. The others do not wait
+    /// for the head's response, since they may not have the time for a second one.
+    async fn divide<'a>(&'a self, mut rest: Sending<'a>, division: Division) -> Vec<Sending<'a>> {
+        let Division { cause, queue } = division;
+        let deadline = first_deadline(&rest.entries);
+        let index = rest.entries.iter().position(|entry| is_keyless(&entry.message)).unwrap_or(0);
         let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
-        (head.first_queue, rest.first_queue) = (Some(queue.clone()), None);
-        if cause == DivisionCause::Probe && alternative == Alternative::Available {
-            // A probe can be slow, and the other broker can take the rest meanwhile.
+        head.first_queue = Some(queue.clone());
+        let preferred = rest.first_queue.take();
+        if cause == DivisionCause::Probe {
+            // The rest goes to another broker, or else waits for durability like any send.
             return vec![head, rest];
         }
-        let deadline = head.entries[0].deadline;
-        let mut head_result = pin!(async move {
-            let end = head.request().await;
-            let result = end.result.clone();
-            head.deliver_outcome(end);
-            result
-        });
-        let pause = deadline.remaining(Instant::now()) / QUESTION_DELAY_DIVISOR;
-        let mut accepted = pin!(self.producer.keyless.until_accepted(&self.producer.client, &queue, pause));
-        end.result = loop {
-            let first = first_deadline(&rest.entries).at();
-            let expires_first = first.is_some_and(|first| deadline.at().is_none_or(|head| first < head));
-            tokio::select! {
-                biased;
-                result = &mut head_result => break result.map_err(SendError::into_batch),
-                _ = until(first, pending::<()>()), if expires_first => self.fail_late(&mut rest),
-                // After a slow head, the rest may not have the time for a response of its own.
-                () = &mut accepted, if cause == DivisionCause::Keyless && !rest.entries.is_empty() => {
-                    rest.first_queue = Some(queue.clone());
-                    _ = tokio::join!(head_result, self.send_all(vec![rest]));
-                    return Vec::new();
-                }
-            }
+        let accepting = || self.producer.keyless.accepting_broker(queue.topic());
+        // In a large burst, later batches wait here for the responses to the first ones.
+        let _unbatched = match (accepting(), &self.producer.permits) {
+            (None, None) => until(deadline.at(), self.batch.in_flight.unbatch(rest.entries.len() + 1)).await,
+            _ => None,
         };
-        end.keys = rest.entries.iter().filter_map(|entry| entry.id.as_deref().copied()).collect();
-        let now = Instant::now();
-        match &end.result {
-            // The rest follows its head, since the picked broker may store nothing at all.
-            Ok(receipt) => rest.first_queue = Some(receipt.queue().clone()),
-            Err(_) if end.is_rejected() => return self.separate(rest, end),
-            // Neither this error nor its late outcome is true of the rest.
-            Err(_) if end.may_be_stored() => {}
-            // Only the head is too large.
-            Err(error) if error.smaller_batch().is_some() => {}
-            // The whole batch would have failed in the same way, except for messages that outlive the head.
-            Err(_) => rest.fail_except(&mut end, |entry| {
-                deadline.remaining(now) <= plan::MIN_REMAINING
-                    && entry.deadline.remaining(now) > plan::MIN_REMAINING
-            }),
+        // If the rest has preferred the accepting broker already, the pick has avoided that broker.
+        if let Some(broker) = accepting()
+            && preferred.is_none_or(|preferred| *preferred.broker() != *broker)
+        {
+            rest.first_queue = Some(MessageQueue::new(Arc::clone(queue.shared_topic()), broker, queue.id()));
+            return vec![rest, head];
         }
-        self.fail_late(&mut rest);
-        if rest.entries.is_empty() { Vec::new() } else { vec![rest] }
-    }
-
-    /// Fails the messages of `unsent` that have too little time left for a request.
-    fn fail_late(&self, unsent: &mut Sending<'_>) {
-        let now = Instant::now();
-        let late = unsent.entries.extract_if(.., |entry| is_late(entry, now)).collect();
-        self.sender().fail_unsent(late, &SendErrorKind::DeadlineExpired);
+        // Messages beyond `max_in_flight` have to wait for a response anyway, and can then share a request.
+        let permits = self.producer.permits.as_ref().map_or(usize::MAX, SendPermits::available);
+        rest.first_queue = Some(queue);
+        self.send_all(iter::once(head).chain(self.separate(rest, permits.saturating_sub(1))).collect()).await;
+        Vec::new()
     }
 
     /// Waits until the batch is full, or its delay has passed and it has a permit.

@@ -1,9 +1,8 @@
 //! Why a batch that the producer has formed itself must not go to the picked broker as a whole.
 //!
 //! The send then ends without a request, and leaves a [`Division`] in its `Retries`. The batch's sender sends
-//! the *head*, usually one message, before the rest.
+//! the *head*, usually one message, by itself. If the messages have an order, the rest waits for the head.
 
-use super::plan::Alternative;
 use crate::{
     message::{Message, queue::MessageQueue},
     producer::state::keyless::is_keyless,
@@ -14,8 +13,6 @@ pub(crate) struct Division {
     pub(crate) cause: DivisionCause,
     /// The queue that was picked for the batch. The head has to try it first.
     pub(crate) queue: MessageQueue,
-    /// Whether another broker could take the batch.
-    pub(crate) alternative: Alternative,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

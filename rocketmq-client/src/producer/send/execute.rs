@@ -182,7 +182,7 @@ impl<'s> Execution<'s> {
                 // A batch that is in flight cannot be divided, so it is not hedged to this broker.
                 if rival.is_none() {
                     let queue = routing.route().brokers()[pick.index].queue(pick.queue_id);
-                    retries.divide(Division { cause, queue, alternative: pick.alternative });
+                    retries.divide(Division { cause, queue });
                 }
                 return Err(history.last_failure());
             }

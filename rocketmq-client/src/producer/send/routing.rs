@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     history::History,
     route_outage::{across_outage, on_outage},
-    spec::SendSpec,
+    spec::{Divisibility, SendSpec},
 };
 use crate::{
     address::broker::BrokerAddress,
@@ -203,8 +203,12 @@ impl<'s> Routing<'s> {
         // Latencies are only compared if another broker could be much faster.
         let latencies = self.latencies();
         let picked = &latencies[pick.index];
-        let may_lag =
-            pick.alternative == Alternative::Available && picked.lock().lags_behind(Duration::ZERO, now);
+        // The rest of a divided batch would be divided again at a broker that only looks faster for lack of
+        // samples.
+        let is_rest = spec.first_broker.is_some() && spec.divisibility == Divisibility::WithKeyless;
+        let may_lag = pick.alternative == Alternative::Available
+            && !is_rest
+            && picked.lock().lags_behind(Duration::ZERO, now);
         if !may_lag && rival.is_none() && !picked.durability.is_lacking() {
             return Some(pick);
         }

@@ -161,15 +161,15 @@ impl<'p> SendSpec<'p> {
             // Until a probe is due, the batch waits as a whole.
             return latency.durability.obstacle(now).is_none().then_some(DivisionCause::Probe);
         }
+        if self.divisibility != Divisibility::WithKeyless {
+            return None;
+        }
         let (keyless, topic) = (&self.producer.keyless, self.message.topic());
-        // A retry, a hedge, or the rest that follows a head has spent a request's time, and may not have
-        // enough for two more. It relies on the topic being of the same kind at all its brokers.
-        let has_spent_time = is_retry || self.first_broker.is_some();
-        let is_accepted = || {
-            keyless.is_accepted(topic, &latency.broker.name)
-                || has_spent_time && keyless.is_accepted_anywhere(topic)
-        };
-        (self.divisibility == Divisibility::WithKeyless && !is_accepted()).then_some(DivisionCause::Keyless)
+        // A hedge cannot be divided, and a retry must not multiply the requests. At a broker that is still
+        // untried, both rely on the topic being of the same kind at all its brokers.
+        let has_stored = keyless.has_stored(topic, &latency.broker.name);
+        let is_accepted = has_stored.unwrap_or_else(|| is_retry && keyless.accepting_broker(topic).is_some());
+        (!is_accepted).then_some(DivisionCause::Keyless)
     }
 
     /// Whether the settings allow another attempt after one that has stored a copy.

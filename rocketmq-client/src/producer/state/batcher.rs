@@ -25,6 +25,7 @@ use tokio::{
 use super::{
     batch::{Batch, BatchEnd, BatchEntry, BatchSlot, Origin},
     in_flight::BatchesInFlight,
+    keyless::{KeylessTopics, is_keyless},
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
@@ -55,8 +56,8 @@ use crate::{
 /// - has a delay, a priority, a lite topic, light message queues or a sharding key;
 /// - uses [`SendOptions`](crate::SendOptions) other than a deadline;
 /// - goes to a retry topic;
-/// - is the first without [keys](crate::Message::with_keys) for its topic and broker, since a compacted topic
-///   refuses such a message only if it comes alone;
+/// - is among the first without [keys](crate::Message::with_keys) for its topic or broker, or in a batch with
+///   them, since a compacted topic refuses such a message only if it comes alone;
 /// - probes a broker that has not replicated or flushed;
 /// - is compressed, is larger than [`max_bytes`](Self::max_bytes), or expires too soon to wait.
 ///
@@ -133,6 +134,8 @@ pub(crate) struct Batcher {
     pub(crate) requests: Semaphore,
     /// Wakes waiting `submit` and `flush` calls when submitted messages or batches finish.
     pub(crate) finished: Notify,
+    /// How many submitted messages of a topic can be in flight with a request each.
+    max_unbatched: usize,
     state: Mutex<BatcherState>,
 }
 
@@ -159,6 +162,10 @@ struct TopicBatches {
     submitted: OpenBatch,
     in_flight: Arc<BatchesInFlight>,
     usage: TopicUsage,
+    /// The number of unfinished submitted messages without sharding keys.
+    unordered: usize,
+    /// Caches that [`KeylessTopics`] has an accepting broker.
+    accepts_keyless: bool,
     /// The batches with sharding keys. A queue has an entry exactly as long as its task runs.
     ordered: HashMap<MessageQueue, QueueBatches>,
     keys: ShardingKeys,
@@ -173,6 +180,8 @@ struct QueueBatches {
     batches: VecDeque<Arc<Batch>>,
     /// The wait queue of callers whose messages do not fit into those batches.
     waiters: WaitQueue,
+    /// Caches that a single message without keys has had its outcome at the queue's broker.
+    is_tried: bool,
 }
 
 /// The batch that the next message without a key can join.
@@ -210,7 +219,12 @@ pub(crate) type JoinResult = Result<(BatchSlot, bool), Box<(BatchEntry, NotJoine
 type PausedEntries = Vec<(BatchEntry, SendErrorKind)>;
 
 impl Batcher {
-    pub(crate) fn new(limits: AutoBatch, room: Limit, timeout: Duration) -> Self {
+    pub(crate) fn new(
+        limits: AutoBatch,
+        room: Limit,
+        timeout: Duration,
+        in_flight: Option<&SendPermits>,
+    ) -> Self {
         let state = BatcherState {
             topics: TopicTable::default(),
             submitted: Submitted::default(),
@@ -226,6 +240,7 @@ impl Batcher {
             }),
             requests: Semaphore::new(MAX_SUBMITTED_REQUESTS),
             finished: Notify::new(),
+            max_unbatched: in_flight.map_or(usize::MAX, SendPermits::available).min(MAX_SUBMITTED_REQUESTS),
             state: Mutex::new(state),
         }
     }
@@ -263,16 +278,25 @@ impl Batcher {
         entry: BatchEntry,
         joining: Joining,
         places: &WaitPlaces,
+        keyless: &KeylessTopics,
     ) -> JoinResult {
         let BatcherState { topics, submitted, window, .. } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(entry.message.topic()) {
             Some(topic) => topic,
             None => topics.add_batches(entry.message.topic()),
         };
+        if !topic.accepts_keyless && joining == Joining::Submitted && is_keyless(&entry.message) {
+            // The batch may fall apart, and the window does not count the cost of so many requests.
+            topic.accepts_keyless = keyless.accepting_broker(entry.message.topic()).is_some();
+            if !topic.accepts_keyless && topic.unordered >= self.max_unbatched {
+                return Err(Box::new((entry, NotJoined::Full(topic.usage.full()))));
+            }
+        }
         match window.admit(&topic.usage, entry.charge, places, entry.began) {
             Ok(charged_to) => window.add(&mut topic.usage, entry.charge, charged_to),
             Err(full) => return Err(Box::new((entry, NotJoined::Full(full)))),
         }
+        topic.unordered += 1;
         let slot = self.join_open(topic, submitted, entry, joining, None);
         // Spread a full window over several batches, so that all brokers stay busy.
         if let Some(max_bytes) = window.max_request()
@@ -318,13 +342,14 @@ impl Batcher {
     }
 
     /// Adds a submitted message with a key to the batches of `queue`, if both the queue and the link window
-    /// have capacity and no other caller is ahead.
+    /// have capacity and no other caller is ahead. `is_tried` looks up [`QueueBatches::is_tried`].
     pub(crate) fn join_ordered(
         &self,
         queue: &MessageQueue,
         entry: BatchEntry,
         joining: Joining,
         places: &WaitPlaces,
+        is_tried: impl FnOnce() -> bool,
     ) -> JoinResult {
         let BatcherState { topics, submitted, window } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(queue.topic()) {
@@ -333,16 +358,22 @@ impl Batcher {
         };
         let charge = entry.charge;
         let known = topic.ordered.get_mut(queue);
+        let may_divide = joining == Joining::Submitted && is_keyless(&entry.message);
+        let is_tried = known.as_ref().is_some_and(|known| known.is_tried) || may_divide && is_tried();
+        // A divided batch needs two responses, for which the messages may not have the time. So the head goes
+        // by itself, and the next ones wait before their timeout starts. A stalled broker is not worth that.
+        let is_head = may_divide && !is_tried && !entry.is_stalled;
+        let joining = if is_head { Joining::SubmittedAlone } else { joining };
         let mut admit = || {
             if let Some(paused) = topic.keys.refusal(entry.key()) {
                 return Err(NotJoined::Paused(paused));
             }
-            if let Some(QueueBatches { batches, waiters }) = &known {
+            if let Some(QueueBatches { batches, waiters, .. }) = &known {
                 let may_share = joining != Joining::SubmittedAlone;
                 let has_capacity = match batches.get(1) {
                     // The queue may not get a third batch, so the message has to fit into the second.
                     Some(second) => may_share && second.fits(&entry, self.max_bytes()),
-                    None => true,
+                    None => !is_head || batches.is_empty(),
                 };
                 if !has_capacity || !is_next(places.queue.as_ref(), waiters) {
                     return Err(NotJoined::Full(FullWindow::Queue(Arc::clone(waiters))));
@@ -361,10 +392,12 @@ impl Batcher {
             Err(reason) => return Err(Box::new((entry, reason))),
         }
         let needs_task = known.is_none();
-        let QueueBatches { batches, .. } = match known {
+        let known = match known {
             Some(known) => known,
             None => topic.ordered.entry(queue.clone()).or_default(),
         };
+        known.is_tried = is_tried;
+        let batches = &mut known.batches;
         let last = if joining == Joining::SubmittedAlone { None } else { batches.back().cloned() };
         let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.in_flight, 1);
         let slot = self.add(last, entry, joining, begin);
@@ -456,6 +489,8 @@ impl Batcher {
         let topic_freed = window.remove(&mut topic.usage, bytes, request_time, now);
         if queue.is_some() {
             entries.iter().for_each(|entry| topic.keys.finish(entry.key()));
+        } else {
+            topic.unordered -= entries.len();
         }
         drop(state);
         topic_freed.notify_one();

@@ -8,14 +8,22 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// A soft limit on one topic's in-flight batches without sharding keys.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct BatchesInFlight {
     count: AtomicUsize,
     /// Notified when the number falls below [`MAX_IN_FLIGHT`].
     freed: Notify,
+    /// Limits the requests into which the topic's first batches fall apart.
+    unbatched: Semaphore,
+}
+
+impl Default for BatchesInFlight {
+    fn default() -> Self {
+        Self { count: 0.into(), freed: Notify::new(), unbatched: Semaphore::new(MAX_UNBATCHED.into()) }
+    }
 }
 
 /// Counts a batch as in flight until it is dropped.
@@ -45,6 +53,12 @@ impl BatchesInFlight {
             freed.await;
         }
     }
+
+    /// Waits until a batch may fall apart into this many `requests`. Cancel safe.
+    pub(crate) async fn unbatch(&self, requests: usize) -> Option<SemaphorePermit<'_>> {
+        let requests = u16::try_from(requests).unwrap_or(u16::MAX).min(MAX_UNBATCHED);
+        self.unbatched.acquire_many(requests.into()).await.ok()
+    }
 }
 
 impl Drop for BatchPermit {
@@ -57,3 +71,5 @@ impl Drop for BatchPermit {
 
 /// Partly filled batches wait while at least this many batches are in flight.
 const MAX_IN_FLIGHT: usize = 4;
+/// Far below the 10,000 sends that a broker queues, and the transport's default limits.
+const MAX_UNBATCHED: u16 = 1_024;

@@ -106,7 +106,7 @@ impl LinkWindow {
                 return Err(FullWindow::Link { waiters, topic_freed: Arc::clone(&topic.freed) });
             }
         }
-        Err(FullWindow::Topic(Arc::clone(&topic.waiters)))
+        Err(topic.full())
     }
 
     #[inline]
@@ -147,6 +147,11 @@ impl LinkWindow {
 }
 
 impl TopicUsage {
+    /// Makes a caller wait behind the topic's other callers.
+    pub(super) fn full(&self) -> FullWindow {
+        FullWindow::Topic(Arc::clone(&self.waiters))
+    }
+
     /// Whether the topic has unfinished messages or waiting callers.
     pub(super) fn is_in_use(&self) -> bool {
         self.unfinished > 0 || !is_next(None, &self.waiters)
