@@ -2,6 +2,7 @@
 //! Any 32 consecutive seeds pair every fault with every kind of sender and of keys. Set `SEEDS` to choose
 //! them.
 
+mod callers;
 mod judge;
 mod load;
 
