@@ -30,6 +30,7 @@ use crate::{
     compatibility::Feature,
     observe::command,
     offsets::Offsets,
+    producer::ProducerBuilder,
     protocol::consume::pull,
     runtime::sync,
 };
@@ -61,6 +62,13 @@ pub fn stepwise(mut offsets: Offsets) -> Offsets {
     offsets.limits.restarts = true;
     offsets.limits.concurrency = offsets.client.reads.max();
     offsets
+}
+
+/// Makes every send wait for a broker that is down, however long the outage has lasted. A pool that reads a
+/// file would otherwise use up its input.
+pub const fn waiting_out_outages(mut builder: ProducerBuilder) -> ProducerBuilder {
+    builder.has_breaker = false;
+    builder
 }
 
 /// Like [`Admin::messages_by_key`], but expects older matches to be no larger than the latest ones. If they

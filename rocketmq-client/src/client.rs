@@ -379,10 +379,10 @@ impl ClientBuilder {
     /// absent from a topic's route, as it is during a restart. Default 10 minutes. With zero, keys move at
     /// once, as in the Java client, which breaks their order.
     ///
-    /// Meanwhile, sends with that broker's keys fail with
-    /// [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). `docs/reference/producer.md` says
-    /// under "Absent brokers" how long they wait, and what ends the hold early. They do not wait with
+    /// Meanwhile, sends with that broker's keys [wait](crate::Producer#while-a-broker-is-down), and fail with
+    /// [`SendErrorKind::BrokerAbsent`](crate::SendErrorKind::BrokerAbsent). They do not wait with
     /// [`WhenUnreachable::Fail`](crate::WhenUnreachable::Fail) or a single attempt.
+    /// `docs/reference/producer.md` says under "Absent brokers" what ends the hold early.
     ///
     /// The time counts from the client's first route without the master. A restarted name server lists the
     /// brokers one by one, so sends continue at an unlisted master whose connection is still open. They do so

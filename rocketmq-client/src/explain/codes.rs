@@ -11,7 +11,7 @@ pub struct CodeText {
 }
 
 /// All codes in order.
-pub const CODES: [CodeText; 43] = [
+pub const CODES: [CodeText; 44] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -294,11 +294,11 @@ pub const CODES: [CodeText; 43] = [
     CodeText {
         code: "RMQ-C23",
         meaning: "The message's sharding key is paused: an earlier submitted message with that key failed, \
-                  and this one would overtake it. It was not sent. While 65,536 of a topic's keys are \
-                  paused, all of its keys count as paused.",
+                  and this one would overtake it. It was not sent. While accepted messages have paused \
+                  65,536 of a topic's keys, all of its keys count as paused.",
         developer: "Call `resume_key`, and resubmit the failed messages (`SendError::message`) in their \
                     original order. `paused_keys` lists the keys. If the first failure is `Unknown`, wait \
-                    for its `late_outcome` first.",
+                    for its `late_outcome` first. `send_in_order` needs no `resume_key` for its own failures.",
         operator: "Find the preceding send failure for this topic. The key stays paused until the \
                    application resumes it.",
     },
@@ -355,5 +355,15 @@ pub const CODES: [CodeText; 43] = [
         developer: "Give all members the same filter and the same kind of consumer, or use separate groups.",
         operator: "This is expected during a deployment, and ends with it. Otherwise stop the member that \
                    the error names.",
+    },
+    CodeText {
+        code: "RMQ-C31",
+        meaning: "The message's key or queue belongs to a broker that has not responded, or has refused \
+                  connections, for longer than the timeout. The message was not sent, since another send is \
+                  already waiting for that broker.",
+        developer: "Send the message again before later ones with its key. A longer `timeout` covers a \
+                    longer outage.",
+        operator: "Check the broker that the error names, and the network to it. Sends resume when it \
+                   responds.",
     },
 ];

@@ -52,7 +52,7 @@ fn party_of_code(code: &str) -> Party {
         "C13" => AnyOf(&[Application, Broker, Network]),
         "C04" | "C08" => Broker,
         "C17" => AnyOf(&[Broker, Application]),
-        "C12" | "C20" | "C21" | "C26" | "C27" | "C28" | "C29" => AnyOf(&[Broker, Network]),
+        "C12" | "C20" | "C21" | "C26" | "C27" | "C28" | "C29" | "C31" => AnyOf(&[Broker, Network]),
         "C19" => AnyOf(&[Broker, Network, Application]),
         "C05" => AnyOf(&[NameServer, Network]),
         _ => Unknown,

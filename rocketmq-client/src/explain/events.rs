@@ -592,6 +592,13 @@ pub const EVENTS: &[Event] = &[
         next: "Check that broker's disk: until it is faster, sends that cannot use another broker fail.",
     },
     Event {
+        name: "paused_keys_forgotten",
+        title: "too many keys are paused by a broker's outage, so the oldest pauses are forgotten",
+        party: Application,
+        next: "Resume the keys that `submit` has refused, or use `send_in_order`. A later message of a \
+               forgotten key can overtake the refused one.",
+    },
+    Event {
         name: "sharding_keys_moved",
         title: "sharding keys have moved to other queues",
         party: Broker,

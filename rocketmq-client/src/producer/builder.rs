@@ -18,6 +18,7 @@ use super::{
         compressor::Compressor,
         keyless::KeylessTopics,
         permits::SendPermits,
+        turns::Turns,
     },
 };
 use crate::{
@@ -53,6 +54,7 @@ pub struct ProducerBuilder {
     duplicates: Duplicates,
     accepts_not_durable: bool,
     when_unreachable: WhenUnreachable,
+    pub(crate) has_breaker: bool,
     attempt_timeout: Duration,
     max_message_size: usize,
     start_deliver_time: bool,
@@ -98,6 +100,7 @@ impl ProducerBuilder {
             duplicates: Duplicates::Allow,
             accepts_not_durable: false,
             when_unreachable: WhenUnreachable::Wait,
+            has_breaker: true,
             attempt_timeout: Duration::MAX,
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             start_deliver_time: false,
@@ -163,9 +166,9 @@ impl ProducerBuilder {
     /// otherwise every three minutes.
     ///
     /// Sends that have no other broker wait, and fail with
-    /// [`AwaitingDurability`](crate::SendErrorKind::AwaitingDurability) at their timeout. They fail at once
-    /// if the probes have failed for longer than that, and the topic has a broker that works. With
-    /// [`WhenUnreachable::Fail`] or a single attempt, they wait only for a probe in flight.
+    /// [`AwaitingDurability`](crate::SendErrorKind::AwaitingDurability) at their timeout, or earlier in a
+    /// [long outage](crate::Producer#while-a-broker-is-down). With [`WhenUnreachable::Fail`] or a single
+    /// attempt, they wait only for a probe in flight.
     #[doc(alias("retryAnotherBrokerWhenNotStoreOK"))]
     pub const fn accept_not_durable(mut self, accepts: bool) -> Self {
         self.accepts_not_durable = accepts;
@@ -436,6 +439,7 @@ impl ProducerBuilder {
             keyless: KeylessTopics::new(client.routes.clone()),
             client,
             batcher: Batcher::new(limits, self.max_submitted, settings.timeout, permits.as_ref()),
+            turns: Turns::default(),
             batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             response_time: ResponseTime::default(),
@@ -479,6 +483,7 @@ impl ProducerBuilder {
             duplicates: self.duplicates,
             accepts_not_durable: self.accepts_not_durable,
             when_unreachable: self.when_unreachable,
+            has_breaker: self.has_breaker,
             attempt_timeout: self.attempt_timeout,
             max_message_size: self.max_message_size,
             start_deliver_time: self.start_deliver_time,

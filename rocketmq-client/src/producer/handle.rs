@@ -30,6 +30,18 @@ use super::state::ProducerState;
 /// Dropping the last handle closes the connections and stops the background tasks, unless other handles or
 /// producers still use the [`Client`](crate::Client).
 ///
+/// # While a broker is down
+///
+/// A send with a sharding key, a lite topic or a fixed queue is bound to one broker, and waits while that
+/// broker is down. *Down* means absent from the route, unreachable, silent, or unable to flush or replicate.
+/// A broker whose responses still arrive is slow, and not down.
+///
+/// Once the broker has been down for longer than the send's timeout, and while another broker of the topic
+/// works, only one send of each producer still waits for it. The others fail at once, with the certainty
+/// `NotSent` unless they have made a request before. A lone caller is therefore slowed to one failure per
+/// timeout, and a pool of workers loses only one worker. Sends resume within about a second of the broker's
+/// first response.
+///
 /// # Examples
 ///
 /// ```no_run

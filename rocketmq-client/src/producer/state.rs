@@ -9,11 +9,14 @@ pub(super) mod permits;
 pub(super) mod sharding_keys;
 mod size_limit;
 mod topic_table;
+pub(super) mod turns;
 pub(super) mod window;
 
 use std::{sync::Arc, time::Duration};
 
-use self::{batcher::Batcher, compressor::Compressor, keyless::KeylessTopics, permits::SendPermits};
+use self::{
+    batcher::Batcher, compressor::Compressor, keyless::KeylessTopics, permits::SendPermits, turns::Turns,
+};
 use super::policy::{
     queue_selector::KeyRouting,
     retry::{Duplicates, RetryPauses, WhenUnreachable},
@@ -42,6 +45,7 @@ pub(crate) struct ProducerState {
     pub(super) transactions: Arc<TransactionChecker>,
     pub(super) batcher: Batcher,
     pub(super) keyless: KeylessTopics,
+    pub(super) turns: Turns,
     /// Whether `send` uses the batcher, as `submit` does.
     pub(super) batches_sends: bool,
     /// `None` if compression is off.
@@ -69,6 +73,8 @@ pub(crate) struct SendSettings {
     pub(super) duplicates: Duplicates,
     pub(super) accepts_not_durable: bool,
     pub(super) when_unreachable: WhenUnreachable,
+    /// Whether sends may fail early in a long outage (`send/breaker.rs`). Only `rmq produce` turns this off.
+    pub(super) has_breaker: bool,
     pub(super) attempt_timeout: Duration,
     pub(crate) max_message_size: usize,
     /// Whether time-based delays use the `__STARTDELIVERTIME` property of hosted services.

@@ -20,10 +20,11 @@ use super::{
     outcome::{attempts::Attempts, error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
     policy::options::SendOptions,
     send::{
+        breaker::{Breaker, Verdict},
         history::History,
         observed::ObservedSend,
         payload,
-        route_outage::{OnOutage, on_outage},
+        route_outage::on_outage,
         routing,
         spec::SendSpec,
     },
@@ -32,17 +33,15 @@ use super::{
         batch::{BatchEntry, BatchSlot},
         batcher::{Joining, NotJoined},
         permits::SendPermit,
-        sharding_keys::PausedKey,
+        sharding_keys::{ListPauses, PausedKey},
         window::{Advance, FullWindow, WaitPlaces},
     },
 };
 use crate::{
-    cluster::{
-        brokers::{latency::BrokerLatency, send_window::HEADER_BYTES},
-        routes::{HeldBroker, PublishRoute, StaleRoute},
-    },
+    cluster::{brokers::send_window::HEADER_BYTES, routes::PublishRoute},
     message::{Message, queue::MessageQueue},
     protocol::produce::batch,
+    runtime::{futures::BoxFuture, time::until},
 };
 
 /// A future that resolves to the outcome of a [submitted](Producer::submit) message.
@@ -107,8 +106,8 @@ impl Producer {
     ///
     /// **A submitted message that fails pauses its key**, so that no later message overtakes it. Later
     /// messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
-    /// [`resume_key`](Self::resume_key). Other keys are not affected, unless 65,536 keys of the topic are
-    /// paused.
+    /// [`resume_key`](Self::resume_key). Other keys are not affected, unless accepted messages have paused
+    /// 65,536 keys of the topic. [`send_in_order`](Self::send_in_order) handles this for a whole list.
     ///
     /// A retry keeps the first copies of its messages in order, but their [`Duplicates`](crate::Duplicates)
     /// can be stored after later messages.
@@ -120,14 +119,15 @@ impl Producer {
     /// # Errors
     ///
     /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
-    /// producer was shut down. It also fails at once if the broker of its key has been
-    /// [absent](SendErrorKind::BrokerAbsent) or has [lacked durability](SendErrorKind::AwaitingDurability)
-    /// for longer than `timeout`. About once a second, one message is still accepted to probe the durability,
-    /// and the next ones wait up to 100 ms for its outcome.
+    /// producer was shut down. The message is then not submitted, and **its key is not paused**. To keep the
+    /// order, submit no later message of that key before this one.
     ///
-    /// The message is then not submitted, and **its key is not paused**. To keep the order, submit no later
-    /// message of that key before this one. [`SendError::message`] returns the message, as it does when the
-    /// [`PendingSend`] fails.
+    /// It also fails at once in a [long outage](Self#while-a-broker-is-down) of the key's broker, except for
+    /// one message at a time, which is accepted and waits. **Such a refusal counts as a failure**: it pauses
+    /// the key, and [`flush`](Self::flush) reports it. Beyond 65,536 such pauses in a topic, the oldest are
+    /// forgotten, with the warning `paused_keys_forgotten`.
+    ///
+    /// [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
     ///
     /// # Cancel safety
     ///
@@ -153,19 +153,7 @@ impl Producer {
     pub async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         // Yield now and then, or a caller that never has to wait would starve the batch tasks on its thread.
         consume_budget().await;
-        let mut span = None;
-        if self.0.is_observed() {
-            let send_span = ObservedSend::prepared(&self.0, &mut message).span;
-            if !send_span.is_disabled() {
-                span = Some(Box::new(send_span));
-            }
-        }
-        let submission = Submission { producer: &self.0, called: Instant::now(), span };
-        let message = match submission.try_submit(message) {
-            Ok(submitted) => return submitted,
-            Err(waiting) => waiting.0,
-        };
-        Box::pin(submission.submit(message)).await
+        Submission::new(&self.0, &mut message, None).run(message).await
     }
 
     /// Waits until all messages that were [submitted](Self::submit) before the call, through any clone of
@@ -221,11 +209,13 @@ impl Producer {
     }
 }
 
-/// One call of `submit`.
-struct Submission<'p> {
+/// The submission of one message.
+pub(super) struct Submission<'p> {
     producer: &'p Arc<ProducerState>,
     called: Instant,
     span: Option<Box<Span>>,
+    /// Set for a message of `send_in_order`.
+    list: Option<&'p Arc<ListPauses>>,
 }
 
 /// `Ok` holds the final result of `submit`. `Err` hands back a message that has to wait.
@@ -233,26 +223,14 @@ type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Wait)>>;
 
 /// What a message has to wait for.
 enum Wait {
-    Window(FullWindow),
+    /// Capacity in this window, at most until the breaker has to be asked again.
+    Window(FullWindow, Option<Instant>),
     /// The capacity for messages whose broker is stalled.
     StalledPermit,
-    /// The lookup that shows whether its broker is still absent.
-    Lookup,
-    /// The probe that shows whether this broker still lacks durability.
-    Probe(Arc<BrokerLatency>),
+    /// The lookup or the probe that shows whether its broker is still down.
+    Recheck(BoxFuture<'static, ()>),
     /// Memory, its route, or its key's earlier messages in another queue.
     Other,
-}
-
-/// What becomes of a message, by the state of its key's broker.
-enum Acceptance {
-    Normal,
-    /// It is accepted, but may not use the capacity of healthy brokers.
-    Stalled,
-    /// It is decided after this wait.
-    After(Wait),
-    /// It would only fail and pause its key.
-    Refuse(SendErrorKind),
 }
 
 /// The capacity that a call has taken, and hands over to its message.
@@ -262,6 +240,33 @@ struct Permits<'p> {
 }
 
 impl<'p> Submission<'p> {
+    /// Prepares `message`, which `before_send` may change.
+    #[inline(always)]
+    pub(super) fn new(
+        producer: &'p Arc<ProducerState>,
+        message: &mut Message,
+        list: Option<&'p Arc<ListPauses>>,
+    ) -> Self {
+        let mut span = None;
+        if producer.is_observed() {
+            let send_span = ObservedSend::prepared(producer, message).span;
+            if !send_span.is_disabled() {
+                span = Some(Box::new(send_span));
+            }
+        }
+        Self { producer, called: Instant::now(), span, list }
+    }
+
+    /// Submits the prepared `message`.
+    #[inline(always)]
+    pub(super) async fn run(&self, message: Message) -> Result<PendingSend, SendError> {
+        let message = match self.try_submit(message) {
+            Ok(submitted) => return submitted,
+            Err(waiting) => waiting.0,
+        };
+        Box::pin(self.submit(message)).await
+    }
+
     /// The slow path. Waits for memory, the route, capacity in the windows, and earlier messages that the key
     /// still has in another queue.
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
@@ -297,18 +302,12 @@ impl<'p> Submission<'p> {
                     permits.stalled = Some(batcher.stalled_permits.take(size).await);
                     continue;
                 }
-                Wait::Lookup => {
-                    places = WaitPlaces::default();
-                    let stale = StaleRoute { topic: message.shared_topic(), route: &route, queue: None };
-                    producer.client.routes.settled(stale).await;
+                Wait::Recheck(check) => {
+                    (places, permits.memory) = (WaitPlaces::default(), None);
+                    check.await;
                     continue;
                 }
-                Wait::Probe(latency) => {
-                    places = WaitPlaces::default();
-                    latency.durability.probed(Instant::now()).await;
-                    continue;
-                }
-                Wait::Window(window) => {
+                Wait::Window(window, end) => {
                     if let FullWindow::Queue(_) = window {
                         // The queue's broker may have frozen, and other queues need the memory.
                         permits.memory = None;
@@ -319,12 +318,15 @@ impl<'p> Submission<'p> {
                     // This caller is first in the wait queue. No message can join until capacity is freed, so
                     // send the open batches without their delay.
                     batcher.close_submitted();
+                    until(end, finished).await;
                 }
                 // The key has moved to another queue. Let other callers pass while its earlier messages
                 // finish.
-                Wait::Other => places = WaitPlaces::default(),
+                Wait::Other => {
+                    places = WaitPlaces::default();
+                    finished.await;
+                }
             }
-            finished.await;
         }
     }
 
@@ -375,21 +377,27 @@ impl<'p> Submission<'p> {
                 return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
             }
         };
-        let is_stalled = match queue.as_ref().map_or(Acceptance::Normal, |it| self.acceptance(route, it, now))
-        {
-            Acceptance::Normal => false,
-            Acceptance::Stalled => true,
-            Acceptance::After(wait) => return Err(Box::new((message, wait))),
-            Acceptance::Refuse(kind) => return Ok(Err(self.refuse(message, Stage::Route, kind))),
-        };
         let mut entry =
             BatchEntry::new(message, now, RequestDeadline::from(now, producer.settings.timeout), in_progress);
         entry.span.clone_from(&self.span);
+        entry.list = self.list.cloned();
+        let mut recheck_at = None;
+        if let Some(queue) = queue.as_ref().filter(|it| producer.client.brokers.is_stalled(route, it, now)) {
+            if let Some(paused) = batcher.refusal(&entry) {
+                return refuse(entry.message, paused);
+            }
+            match self.ask_breaker(route, queue, now) {
+                Verdict::Proceed => {}
+                Verdict::Wait(end) => (entry.is_stalled, recheck_at) = (true, end),
+                Verdict::Recheck(check) => return Err(Box::new((entry.message, Wait::Recheck(check)))),
+                Verdict::Fail(kind) => return Ok(Err(self.refuse_in_outage(entry.message, kind))),
+            }
+        }
         let header = if joining == Joining::SubmittedAlone { HEADER_BYTES } else { 0 };
         entry.charge = u32::try_from(entry.size + header).unwrap_or(u32::MAX);
-        if is_stalled {
+        if entry.is_stalled {
             // Do not let a stalled broker fill the link window or the memory that all brokers share.
-            (entry.charge, entry.is_stalled) = (0, true);
+            entry.charge = 0;
             permits.stalled = permits.stalled.take().or_else(|| batcher.stalled_permits.try_take(entry.size));
             if permits.stalled.is_none() {
                 return Err(Box::new((entry.message, Wait::StalledPermit)));
@@ -411,7 +419,9 @@ impl<'p> Submission<'p> {
                 return match *returned {
                     (entry, NotJoined::Paused(kind)) => refuse(entry.message, kind),
                     (entry, NotJoined::Moved) => Err(Box::new((entry.message, Wait::Other))),
-                    (entry, NotJoined::Full(window)) => Err(Box::new((entry.message, Wait::Window(window)))),
+                    (entry, NotJoined::Full(window)) => {
+                        Err(Box::new((entry.message, Wait::Window(window, recheck_at))))
+                    }
                 };
             }
         };
@@ -426,59 +436,49 @@ impl<'p> Submission<'p> {
         Ok(Ok(PendingSend(slot)))
     }
 
-    #[inline]
-    fn acceptance(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> Acceptance {
-        let ProducerState { settings, client, .. } = &**self.producer;
-        if !client.brokers.is_stalled(route, queue, now) {
-            return Acceptance::Normal;
-        }
-        let on_outage = on_outage(settings.when_unreachable, settings.attempts);
-        if !route.is_held(queue) {
-            return self.without_durability(route, queue, on_outage, now).unwrap_or(Acceptance::Stalled);
-        }
-        match client.routes.held_broker(queue, on_outage.patience(settings.timeout), now) {
-            HeldBroker::Running(earlier) => self.acceptance(&earlier, queue, now),
-            HeldBroker::Awaited(_) => Acceptance::Stalled,
-            HeldBroker::Doubtful => Acceptance::After(Wait::Lookup),
-            HeldBroker::Overdue => {
-                Acceptance::Refuse(SendErrorKind::BrokerAbsent { broker: queue.shared_broker().clone() })
-            }
-        }
+    #[cold]
+    fn ask_breaker(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> Verdict {
+        let producer = &**self.producer;
+        let settings = &producer.settings;
+        let breaker = Breaker {
+            producer,
+            route,
+            queue,
+            timeout: settings.timeout,
+            on_outage: on_outage(settings.when_unreachable, settings.attempts),
+            needs_durability: !settings.accepts_not_durable,
+        };
+        // The message's task will take the turn. A second message would only fail behind the first, and its
+        // caller might have to wait for capacity.
+        breaker.verdict(now, |broker| {
+            producer.turns.is_free(broker) && !producer.batcher.has_batch_at_broker_of(queue)
+        })
     }
 
-    /// What becomes of a message for `queue` that would fail without a request, for lack of durability.
+    /// Refuses a message whose broker is down. That counts as its failure, or else the key's later messages
+    /// would overtake it once the broker is back.
     #[cold]
-    fn without_durability(
-        &self,
-        route: &PublishRoute,
-        queue: &MessageQueue,
-        on_outage: OnOutage,
-        now: Instant,
-    ) -> Option<Acceptance> {
-        let ProducerState { settings, client, batcher, .. } = &**self.producer;
-        let index = route.position(queue).filter(|_| !settings.accepts_not_durable)?;
-        let latency = &route.latencies(client.brokers.send_latencies())[index];
-        let outage = latency.durability.outage(settings.timeout, now);
-        let status = match latency.durability.obstacle(now) {
-            Some(status) if on_outage == OnOutage::Fail && latency.durability.is_between_probes(now) => {
-                status
-            }
-            Some(_) => outage?,
-            // A probe is due, and takes only one message.
-            None if outage.is_some() && !batcher.has_batch_at_broker_of(queue) => {
-                latency.durability.expect_probe(now);
-                return None;
-            }
-            None => outage?,
-        };
-        Some(if latency.durability.probe_grace(now).is_zero() {
-            Acceptance::Refuse(SendErrorKind::AwaitingDurability {
-                broker: latency.broker.name.clone(),
-                status,
-            })
-        } else {
-            Acceptance::After(Wait::Probe(Arc::clone(latency)))
-        })
+    fn refuse_in_outage(&self, message: Message, kind: SendErrorKind) -> SendError {
+        let ProducerState { batcher, client, .. } = &**self.producer;
+        let error = self.refuse(message.clone(), Stage::Route, kind);
+        let topic = message.topic();
+        if self.list.is_none()
+            && batcher.pause_refused(&message, &error)
+            && client.log.is_due(&format!("pauses of {topic}"))
+        {
+            tracing::warn!(
+                event = "paused_keys_forgotten",
+                topic,
+                "too many refused keys are paused, so the oldest are resumed and may lose their order"
+            );
+        }
+        error
+    }
+
+    /// Refuses a message of a list because of an earlier failure.
+    pub(super) fn hold_back(&self, message: Message, kind: SendErrorKind) -> SendError {
+        let stage = if let SendErrorKind::KeyPaused { .. } = kind { Stage::Admission } else { Stage::Route };
+        self.refuse(message, stage, kind)
     }
 
     #[cold]

@@ -1,4 +1,4 @@
-//! Sharding keys while one of two brokers is absent from the route.
+//! Sharding keys while one of two brokers is absent from the route, or frozen.
 
 #[cfg(feature = "slow")]
 mod replica;
@@ -118,13 +118,43 @@ async fn keys_keep_their_queues_across_a_restart_and_an_order_configuration_cove
     // These sends fail to connect, and so make the producer look up the route.
     queues(&old, plain, Duration::from_secs(2)).await;
     let new = started(producer(cluster.namesrv())).await;
-    let timeout = Duration::from_secs(5);
-    let during = tokio::join!(queues(&old, plain, timeout), queues(&new, configured, timeout));
+    let during = tokio::join!(queues(&old, plain, OUTAGE_TIMEOUT), queues(&new, configured, OUTAGE_TIMEOUT));
+    let later = queues(&old, plain, OUTAGE_TIMEOUT).await;
 
     cluster.restart(Member::Broker(1)).expect("the broker starts");
     let after = tokio::join!(queues(&old, plain, RESTART), queues(&new, configured, RESTART));
     cluster.wait_for_index().expect("running brokers");
+    assert_eq!(failures(&later).0, 1, "one send waits in a long outage");
     assert_held(during.0, &before);
     assert_held(during.1, &before);
     assert_eq!([stored(after.0), stored(after.1)], [before.clone(), before]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_send_waits_for_a_broker_that_has_been_frozen_for_longer_than_the_timeout() {
+    let mut cluster = pair().lock().await;
+    let topic = "frozen-keys";
+    cluster.create_topic(topic, 4).expect("running brokers");
+    let producer = started(producer(cluster.namesrv())).await;
+    let before = stored(queues(&producer, topic, BUDGET).await);
+
+    cluster.freeze(Member::Broker(1)).expect("a running process");
+    let first = queues(&producer, topic, OUTAGE_TIMEOUT).await;
+    let second = queues(&producer, topic, OUTAGE_TIMEOUT).await;
+    cluster.thaw(Member::Broker(1)).expect("a frozen process");
+
+    let at_b = before.iter().filter(|(broker, _)| broker == "broker-b").count();
+    assert_eq!([failures(&first), failures(&second)], [(at_b, 0), (1, at_b - 1)]);
+    assert_eq!(stored(queues(&producer, topic, RESTART).await), before);
+}
+
+/// The number of `sends` that have failed after a wait for their broker, and of those that failed early.
+fn failures(sends: &[Result<(String, u32), SendError>]) -> (usize, usize) {
+    let errors = sends.iter().filter_map(|sent| sent.as_ref().err());
+    let (waited, early): (Vec<_>, Vec<_>) =
+        errors.partition(|error| error.elapsed() > OUTAGE_TIMEOUT * 9 / 10);
+    assert!(early.iter().all(|error| error.certainty() == Certainty::NotSent), "{early:?}");
+    (waited.len(), early.len())
+}
+
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(5);

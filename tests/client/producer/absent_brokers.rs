@@ -1,5 +1,6 @@
 //! Sharding keys keep their queues while a broker is absent from the route.
 
+mod breaker;
 mod bystanders;
 mod guide;
 mod unlisted;
@@ -115,7 +116,7 @@ async fn keys_keep_their_queues_for_ten_minutes_and_then_move_with_a_warning() {
     assert!(error.to_string().contains("broker b ") && error.elapsed() == error.budget(), "{error}");
     assert_eq!(brokers_of_keys(&producer).await, "a-ca-c");
     assert_absent(&producer.send_batch(&[keyed(1), keyed(1)], SendOptions::default()).await.unwrap_err());
-    assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
+    assert_absent(&producer.submit(keyed(1)).await.unwrap().await.unwrap_err());
     assert_absent(&producer.send_oneway(keyed(1)).await.unwrap_err());
     for _ in 0..4 {
         assert_eq!(producer.send(message()).await.unwrap().attempts().len(), 1);

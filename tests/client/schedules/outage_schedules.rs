@@ -145,12 +145,8 @@ async fn simulate(seed: u64, schedule: Schedule) -> Vec<String> {
     let mut rng = stream(seed, "fault");
     sleep(WINDOW + rng.u32(2_000..5_000) * MS).await;
     let began = Instant::now();
-    let paused_early = async {
-        sleep(schedule.grace()).await;
-        producer.paused_keys().len()
-    };
-    let ((), paused_early) = tokio::join!(schedule.strike(&cluster, &host, rng), paused_early);
-    let (ended, paused_later) = (Instant::now(), producer.paused_keys().len() - paused_early);
+    schedule.strike(&cluster, &host, rng).await;
+    let ended = Instant::now();
 
     sleep(5 * SECOND).await;
     let refused_new_key = load.submit_new_keys().await.err();
@@ -162,8 +158,7 @@ async fn simulate(seed: u64, schedule: Schedule) -> Vec<String> {
     producer.shutdown(30 * SECOND).await;
     let shutdown = stopping.elapsed();
     let exchanges = host.path().exchanges.take().unwrap_or_default();
-    let run =
-        Run { schedule, began, ended, resumed, paused_later, refused_new_key, shutdown, calls, exchanges };
+    let run = Run { schedule, began, ended, resumed, refused_new_key, shutdown, calls, exchanges };
     run.violations(&cluster.brokers())
 }
 

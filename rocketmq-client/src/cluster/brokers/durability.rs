@@ -77,29 +77,29 @@ impl Durability {
         self.fault.lock().as_ref().is_some_and(|fault| fault.next_probe.is_some_and(|at| now < at))
     }
 
-    /// The status, if the broker is known to have lacked durability for longer than `timeout`. Waiting for it
-    /// would then most likely only hold up the caller. That knowledge expires once the probes have ceased.
-    #[inline]
-    pub(crate) fn outage(&self, timeout: Duration, now: Instant) -> Option<SendStatus> {
-        if !self.is_lacking() {
-            return None;
-        }
-        let fault = self.fault.lock();
-        let Fault { status, first_failure, latest_failure, .. } = *fault.as_ref()?;
+    /// What the broker reported last, if it lacks durability.
+    pub(crate) fn status(&self) -> Option<SendStatus> {
+        self.fault.lock().as_ref().map(|fault| fault.status)
+    }
+
+    /// Whether the broker is known to have lacked durability for longer than `timeout`. That knowledge
+    /// expires once the probes have ceased.
+    pub(crate) fn has_lacked_for(&self, timeout: Duration, now: Instant) -> bool {
+        let Some(Fault { first_failure, latest_failure, .. }) = *self.fault.lock() else { return false };
         // The next probe follows a pause, and can take a whole timeout.
         let is_recent = now - latest_failure <= timeout.saturating_add(2 * MAX_PAUSE);
-        (is_recent && latest_failure - first_failure > timeout).then_some(status)
+        is_recent && latest_failure - first_failure > timeout
     }
 
     /// How much longer the probe that is in flight or [expected](Self::expect_probe) is worth waiting for
-    /// during an [`outage`](Self::outage). Zero if there is none.
+    /// during a long outage. Zero if there is none.
     pub(crate) fn probe_grace(&self, now: Instant) -> Duration {
         let fault = self.fault.lock();
         let probing = fault.as_ref().filter(|fault| fault.next_probe.is_none_or(|at| at <= fault.probed_at));
         probing.map_or(Duration::ZERO, |fault| fault.probed_at + PROBE_GRACE - now)
     }
 
-    /// Records that another task is about to send the probe that is due.
+    /// Records that a send is about to send the probe that is due.
     pub(crate) fn expect_probe(&self, now: Instant) {
         if let Some(fault) = self.fault.lock().as_mut().filter(|fault| fault.is_probe_due(now)) {
             fault.probed_at = now;

@@ -1,10 +1,8 @@
-//! Decides what a message does if its key selects a broker that the route has no master for.
+//! Tracks since when the route has had no master for each broker whose keys are held.
 //!
-//! A master that still runs (`unlisted.rs`) is not absent, and its keys continue there. A message for an
-//! absent broker waits, but only until the absence is as long as its timeout. Otherwise every sender would
-//! spend its time on such messages.
+//! A master that still runs (`unlisted.rs`) is not absent, and its keys continue there.
 
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
 use rocketmq_transport::Transport;
 use tokio::time::Instant;
@@ -13,17 +11,19 @@ use super::{
     publish::PublishRoute,
     unlisted::{UnlistedMaster, UnlistedMasters},
 };
+use crate::runtime::futures::BoxFuture;
 
-/// The state of a broker whose keys are [held](PublishRoute::is_held), for one message.
+/// The state of a broker whose keys are [held](PublishRoute::is_held).
 pub(crate) enum HeldBroker {
     /// It still runs. This earlier route leads to it, and is valid for one request.
     Running(Arc<PublishRoute>),
-    /// The message waits for it until then. `None` means without a limit.
-    Awaited(Option<Instant>),
-    /// It is overdue by an old route. The lookup in flight will show whether it has returned.
-    Doubtful,
-    /// It has been absent for longer than the message may wait.
-    Overdue,
+    Absent {
+        since: Instant,
+        /// Set if the route is too old to fail a send by. It ends with the lookup in flight.
+        lookup: Option<BoxFuture<'static, ()>>,
+    },
+    /// The cached route is newer than the caller's, and does not hold its keys.
+    Listed,
 }
 
 /// The brokers of one topic whose keys are held, by name.
@@ -56,22 +56,17 @@ impl Absences {
         }
     }
 
-    /// The state of `broker` by the cached route, for a message that may wait for `patience`.
+    /// The state of `broker` by the cached route.
     pub(super) fn state(
         &mut self,
         broker: &str,
         master: Option<&UnlistedMaster>,
-        patience: Duration,
         now: Instant,
     ) -> HeldBroker {
-        let Some(absence) = self.0.get_mut(broker) else {
-            // The cached route is newer than the caller's.
-            return HeldBroker::Awaited(now.checked_add(patience));
-        };
-        match (absence.check(master, now), absence.since.checked_add(patience)) {
-            (Some(route), _) => HeldBroker::Running(Arc::clone(route)),
-            (None, end) if end.is_none_or(|end| now < end) => HeldBroker::Awaited(end),
-            (None, _) => HeldBroker::Overdue,
+        let Some(absence) = self.0.get_mut(broker) else { return HeldBroker::Listed };
+        match absence.check(master, now) {
+            Some(route) => HeldBroker::Running(Arc::clone(route)),
+            None => HeldBroker::Absent { since: absence.since, lookup: None },
         }
     }
 }

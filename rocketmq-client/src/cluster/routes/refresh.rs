@@ -38,16 +38,20 @@ impl Routes {
         }
     }
 
-    /// The state of the broker of the held `queue`, for a message that may wait for `patience`. Also requests
-    /// a lookup, so that the broker's return is noticed soon.
+    /// The state of the broker of the held `queue`. Also requests a lookup, so that the broker's return is
+    /// noticed soon.
     #[cold]
-    pub(crate) fn held_broker(&self, queue: &MessageQueue, patience: Duration, now: Instant) -> HeldBroker {
+    pub(crate) fn held_broker(&self, queue: &MessageQueue, now: Instant) -> HeldBroker {
         self.request_refresh(queue.shared_topic());
         let mut topics = self.topics();
-        let Some(cached) = topics.get_mut(queue.topic()) else { return HeldBroker::Overdue };
+        let Some(cached) = topics.get_mut(queue.topic()) else { return HeldBroker::Listed };
         let master = cached.unlisted.get(queue.broker(), &self.0.servers.transport);
-        match cached.absences.state(queue.broker(), master, patience, now) {
-            HeldBroker::Overdue if cached.is_being_checked(now) => HeldBroker::Doubtful,
+        match cached.absences.state(queue.broker(), master, now) {
+            HeldBroker::Absent { since, .. } if cached.is_being_checked(now) => {
+                let (routes, topic) = (self.clone(), Arc::clone(queue.shared_topic()));
+                let lookup = async move { routes.lookup_settled(&topic, RequestDeadline::never()).await };
+                HeldBroker::Absent { since, lookup: Some(boxed(lookup)) }
+            }
             state => state,
         }
     }

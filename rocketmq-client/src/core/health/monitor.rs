@@ -17,7 +17,7 @@ use super::{
     incidents::Trouble,
     log::{HealthLog, Witness},
     probe::{probe, probe_options},
-    table::{Health, HealthTable, ProbeTarget},
+    table::{Health, HealthTable, ProbeTarget, Silence},
 };
 use crate::{
     address::broker::BrokerAddress,
@@ -156,11 +156,49 @@ impl HealthMonitor {
         route.is_held(queue) || may_be_stalled && route.position(queue).is_some_and(is_stalled)
     }
 
-    /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
+    /// The current silence of `broker`. `None` unless it is unreachable, and has not responded since.
+    pub(crate) fn silence(&self, broker: &BrokerAddress, now: Instant) -> Option<Silence> {
+        let silence = (*self.0.table.lock().silence(broker, now)?)?;
+        (self.last_response(broker) <= Some(silence.since)).then_some(silence)
+    }
+
+    /// Records the `evidence` of a request to `broker` that started at `began`, and whose `late` response may
+    /// still come.
     #[cold]
-    pub(crate) fn record(&self, broker: &BrokerAddress, evidence: Evidence, late: Option<&LateAnswer>) {
+    pub(crate) fn record(
+        &self,
+        broker: &BrokerAddress,
+        evidence: Evidence,
+        began: Instant,
+        late: Option<&LateAnswer>,
+    ) {
         let is_proxied = late.is_some() && self.0.routes.proxied_queue(broker).is_some();
-        self.update(broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
+        let evidence = if is_proxied { evidence.behind_proxy() } else { evidence };
+        self.update(broker, evidence, late);
+        if evidence == Evidence::Unreachable {
+            self.record_unanswered(broker, began);
+        }
+    }
+
+    /// Counts the silence of an unreachable broker from `began`, unless it is older or a response followed.
+    fn record_unanswered(&self, broker: &BrokerAddress, began: Instant) {
+        let (heard, now) = (self.last_response(broker), Instant::now());
+        if heard <= Some(began)
+            && let Some(silence) = self.0.table.lock().silence(broker, now)
+        {
+            silence.take_if(|known| heard > Some(known.since));
+            let known = silence.get_or_insert(Silence { since: began, probed_by: now + PROBE_TIMEOUT });
+            known.since = known.since.min(began);
+        }
+    }
+
+    /// When `broker` last responded, however late.
+    fn last_response(&self, broker: &BrokerAddress) -> Option<Instant> {
+        match self.0.routes.proxied_queue(broker) {
+            // The connection also carries the responses of other brokers.
+            Some(_) => self.0.sends.entry(broker.clone()).lock().heard_at(),
+            None => self.0.transport.last_received(&broker.peer),
+        }
     }
 
     /// Records that the caller has dropped a request to `broker`. The probe starts with the next send,
@@ -276,6 +314,7 @@ impl HealthMonitor {
             self.update(broker, evidence, None);
         }
         if let (Some(Evidence::Unreachable), Err(error)) = (evidence, &probed) {
+            self.record_unanswered(broker, started);
             self.log_failed_probe(broker, error);
         }
         probed

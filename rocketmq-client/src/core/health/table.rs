@@ -49,6 +49,8 @@ struct HealthRecord {
     health: Health,
     since: Instant,
     until: Instant,
+    /// Only valid while the broker is unreachable.
+    silence: Option<Silence>,
     /// The number of successive cool-downs, each soon after the one before.
     cool_downs: u32,
     /// Set by inconclusive evidence until a probe begins.
@@ -56,6 +58,15 @@ struct HealthRecord {
     probed_at: Option<Instant>,
     /// Alive while a task probes the broker.
     probing: Weak<()>,
+}
+
+/// A period in which a broker has answered no request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Silence {
+    /// When the first unanswered request after the broker's last response began.
+    pub(crate) since: Instant,
+    /// When the first probe after that request will have ended.
+    pub(crate) probed_by: Instant,
 }
 
 /// A broker to be probed by the task that holds this. No other task probes it meanwhile.
@@ -76,6 +87,12 @@ impl HealthTable {
             record.update(evidence, now);
             self.0.push(record);
         }
+    }
+
+    /// The silence of `broker`, for reading or changing. `None` unless the broker is unreachable.
+    pub(super) fn silence(&mut self, broker: &BrokerAddress, now: Instant) -> Option<&mut Option<Silence>> {
+        let record = self.find(broker).filter(|record| record.health(now) == Health::Unreachable)?;
+        Some(&mut record.silence)
     }
 
     /// The health of the broker `name` at `peer`.
@@ -136,6 +153,7 @@ impl HealthRecord {
             health: Health::Healthy,
             since: now,
             until: now,
+            silence: None,
             cool_downs: 0,
             is_probe_requested: false,
             probed_at: None,
@@ -163,6 +181,9 @@ impl HealthRecord {
     }
 
     fn update(&mut self, evidence: Evidence, now: Instant) {
+        if self.health(now) != Health::Unreachable {
+            self.silence = None;
+        }
         match evidence {
             Evidence::Inconclusive => self.is_probe_requested = true,
             Evidence::Overloaded => self.cool_down(Health::Degraded, cool_down, now),

@@ -87,6 +87,10 @@ impl QueueTask {
             let mut first = sending.sender.sending(vec![sending.entries.remove(0)]);
             let end = first.request().await;
             let paused = end.result.as_ref().err().map(SendError::pausing_key);
+            if let Some(paused) = &paused {
+                // The failed message may pause only its own list, while the others belong to other callers.
+                self.producer.batcher.pause_taken(&sending.entries, paused);
+            }
             first.deliver_outcome(end);
             if let Some(paused) = paused {
                 // The remaining messages must not overtake the failed one. They have left the batch, so

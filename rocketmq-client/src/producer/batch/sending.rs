@@ -167,7 +167,9 @@ impl<'a> BatchSender<'a> {
                 error.attach(entry.message.clone());
                 ObservedSend::continued(self.producer, &entry.message, entry.span()).failed(error);
             }
-            self.producer.batcher.failed(&errors[0]);
+            if let Some(index) = entries.iter().position(|entry| entry.list.is_none()) {
+                self.producer.batcher.failed(&errors[index]);
+            }
             self.producer.batcher.finish(self.queue, &entries, None);
         }
         self.batch.store_outcomes(entries, errors.into_iter().map(Err));

@@ -94,7 +94,7 @@ impl SendError {
 
     /// Returns the message if it was passed to [`Producer::submit`](crate::Producer::submit), so that you can
     /// resubmit it. It includes the changes made by [`before_send`](crate::ProducerBuilder::before_send).
-    /// Returns `None` for all other send methods.
+    /// [`send_in_order`](crate::Producer::send_in_order) sets it too. Returns `None` for all other methods.
     #[must_use]
     pub fn message(&self) -> Option<&Message> {
         self.0.message.as_deref()
@@ -102,7 +102,12 @@ impl SendError {
 
     /// The error kind for later messages with the same key, which this failure pauses.
     pub(crate) fn pausing_key(&self) -> SendErrorKind {
-        SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
+        match self.kind() {
+            paused @ SendErrorKind::KeyPaused { .. } => paused.clone(),
+            _ => {
+                SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
+            }
+        }
     }
 
     /// Returns a smaller batch size to try, if a broker refused this batch as too large and no broker can

@@ -56,8 +56,11 @@ pub enum SendErrorKind {
     Closed,
     /// An earlier [submitted](crate::Producer::submit) message with the same sharding key failed, and this
     /// message must not overtake it. Nothing was sent. Call
-    /// [`Producer::resume_key`](crate::Producer::resume_key) to continue.
-    #[error("the sharding key is paused by the failure of {message_id}, until resume_key is called")]
+    /// [`Producer::resume_key`](crate::Producer::resume_key) to continue, unless the earlier message was in
+    /// the same list of [`send_in_order`](crate::Producer::send_in_order).
+    #[error(
+        "the sharding key is paused by the failure of {message_id}, until resume_key is called or its list ends"
+    )]
     #[non_exhaustive]
     KeyPaused {
         /// The id of the earlier message.
@@ -108,14 +111,22 @@ pub enum SendErrorKind {
         /// What was missing for the earlier message.
         status: SendStatus,
     },
+    /// The message is bound to a broker that has not responded, or has refused connections, for longer than
+    /// the timeout. Nothing was sent. See [`Producer`](crate::Producer#while-a-broker-is-down).
+    #[error("broker {} has not responded for longer than the timeout", Excerpt::name(broker))]
+    #[non_exhaustive]
+    BrokerUnresponsive {
+        /// The name of the broker.
+        broker: Arc<str>,
+    },
 }
 
 impl SendErrorKind {
     /// The basic error codes of this enum, which `docs/errors.md` explains. [`code_id`](Self::code_id) can
     /// also return [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), the transport's codes,
     /// `RMQ-C23` for [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported),
-    /// `RMQ-C26` for [`Superseded`](Self::Superseded), and `RMQ-C27` to `RMQ-C29` for the kinds that follow
-    /// it.
+    /// `RMQ-C26` for [`Superseded`](Self::Superseded), and `RMQ-C27` to `RMQ-C29` and `RMQ-C31` for the
+    /// kinds that follow it.
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
@@ -132,6 +143,7 @@ impl SendErrorKind {
             Self::BrokerAbsent { .. } => return "RMQ-C27",
             Self::NotDurable { .. } => return "RMQ-C28",
             Self::AwaitingDurability { .. } => return "RMQ-C29",
+            Self::BrokerUnresponsive { .. } => return "RMQ-C31",
             Self::Unsupported(lack) => return lack.code_id(),
             Self::InvalidMessage(_) => 0,
             Self::DeadlineExpired => 1,
@@ -181,6 +193,7 @@ impl SendErrorKind {
             | Self::Interrupted
             | Self::Superseded
             | Self::BrokerAbsent { .. }
+            | Self::BrokerUnresponsive { .. }
             | Self::NotDurable { .. }
             | Self::AwaitingDurability { .. } => false,
         }
@@ -206,6 +219,7 @@ impl SendErrorKind {
             | Self::Interrupted
             | Self::KeyPaused { .. }
             | Self::BrokerAbsent { .. }
+            | Self::BrokerUnresponsive { .. }
             | Self::AwaitingDurability { .. }
             | Self::Unsupported(_) => Certainty::NotSent,
             // Only attempts fail in these ways, and an attempt has its own certainty.

@@ -107,6 +107,7 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         | SendErrorKind::QueueSaturated(_)
         | SendErrorKind::KeyPaused { .. }
         | SendErrorKind::BrokerAbsent { .. }
+        | SendErrorKind::BrokerUnresponsive { .. }
         | SendErrorKind::AwaitingDurability { .. }
         | SendErrorKind::Interrupted
         | SendErrorKind::Closed => Decision::Stop,

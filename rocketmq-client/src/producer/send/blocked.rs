@@ -1,5 +1,5 @@
 //! How a send waits for the only broker that can take it, if that broker is absent from the route or does
-//! not store messages durably.
+//! not store messages durably. `breaker.rs` decides whether it waits.
 //!
 //! Either can last for minutes, and must not starve the sends to healthy brokers. With `max_in_flight`, the
 //! waiting send therefore gives up its permit, and holds as little as a send that has none yet. Without it,
@@ -8,19 +8,23 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::Stage;
-use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
+use tokio::{sync::SemaphorePermit, task::coop::consume_budget, time::Instant};
 
 use super::{
+    breaker::{Breaker, Verdict},
     history::History,
     payload::Payload,
-    route_outage::{OnOutage, on_outage},
+    route_outage::on_outage,
     routing::Routing,
     spec::SendSpec,
     wait_queues::wait_for_permit,
 };
 use crate::{
+    message::queue::MessageQueue,
     producer::{
-        outcome::error_kind::SendErrorKind, policy::select::TriedBrokers, state::permits::SendPermit,
+        outcome::error_kind::SendErrorKind,
+        policy::select::TriedBrokers,
+        state::{permits::SendPermit, turns::Turn},
     },
     runtime::time::until,
 };
@@ -29,67 +33,85 @@ use crate::{
 pub(super) struct BlockedSend<'a, 's> {
     pub(super) spec: &'s SendSpec<'s>,
     pub(super) permit: &'a mut Option<SendPermit<'s>>,
+    pub(super) turn: &'a mut Option<Turn>,
     pub(super) payload: &'a mut Payload,
     pub(super) routing: &'a mut Routing<'s>,
     pub(super) history: &'a mut History,
 }
 
 impl<'s> BlockedSend<'_, 's> {
-    /// Waits until the route has the queue of the send's key, or the key has moved.
-    pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
-        let Some(missing) = self.routing.missing_queue() else { return Ok(()) };
-        let reservation = self.suspend();
-        let waited = match reservation {
-            Some(_) => self.routing.wait_for_held_queue(self.history).await,
-            None => Err(SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() }),
-        };
-        match waited {
-            Ok(()) => self.resume().await,
-            // This kind says that nothing was sent.
-            Err(SendErrorKind::BrokerAbsent { .. }) if !self.history.attempts().is_empty() => {
-                Err(self.history.last_failure())
+    /// Fails if the breaker stops a send to the queue that it is bound to.
+    pub(super) async fn check_queue(mut self) -> Result<(), SendErrorKind> {
+        let Some(queue) = self.routing.queue().cloned() else { return Ok(()) };
+        self.pass_breaker(&queue).await.map(drop)
+    }
+
+    /// Fails if the breaker stops a send to `queue`. Otherwise returns when to ask again, if at all.
+    async fn pass_breaker(&mut self, queue: &MessageQueue) -> Result<Option<Instant>, SendErrorKind> {
+        let spec = self.spec;
+        loop {
+            let breaker = Breaker {
+                producer: spec.producer,
+                route: self.routing.route(),
+                queue,
+                // A send that any broker may take holds up no others, so it never needs the turn.
+                timeout: self.routing.queue().map_or(Duration::MAX, |_| spec.deadline.budget()),
+                on_outage: on_outage(spec.when_unreachable, spec.attempts),
+                needs_durability: spec.needs_durability(),
+            };
+            match breaker.verdict(self.history.now(), |broker| spec.producer.turns.take(broker, self.turn)) {
+                Verdict::Proceed => return Ok(None),
+                Verdict::Wait(end) => return Ok(end),
+                Verdict::Recheck(check) => {
+                    if self.history.wait(spec, until(spec.deadline.at(), check)).await?.is_none() {
+                        return Err(self.history.last_failure());
+                    }
+                }
+                Verdict::Fail(kind) => return Err(self.give_up(kind).await),
             }
-            Err(kind) => Err(kind),
         }
     }
 
+    /// Waits until the route has the queue of the send's key, or the key has moved.
+    pub(super) async fn until_listed(mut self) -> Result<(), SendErrorKind> {
+        if self.routing.missing_queue().is_none() {
+            return Ok(());
+        }
+        let reservation = self.suspend();
+        self.history.enter(Stage::Route);
+        while let Some(missing) = self.routing.missing_queue() {
+            if !self.routing.is_held(&missing) {
+                return Err(SendErrorKind::NoSuchQueue(missing));
+            }
+            let end = self.pass_breaker(&missing).await?;
+            if reservation.is_none()
+                || !self.routing.wait_for_other_route(end, self.history).await?
+                    && self.spec.deadline.is_expired(self.history.now())
+            {
+                let broker = missing.shared_broker().clone();
+                return Err(self.give_up(SendErrorKind::BrokerAbsent { broker }).await);
+            }
+        }
+        self.resume().await
+    }
+
     /// Waits until a broker that the send may use has recovered, or is due for a probe.
-    ///
-    /// Once the broker has lacked durability for longer than the send's timeout, a send that is bound to it
-    /// fails instead, so that its caller can go on with the topic's other brokers. If none of them works,
-    /// failing early would only make the caller use up its input.
     pub(super) async fn until_durable(mut self, tried: &TriedBrokers) -> Result<(), SendErrorKind> {
         let spec = self.spec;
-        let waits_for_outage = on_outage(spec.when_unreachable, spec.attempts) == OnOutage::Wait;
-        let timeout = spec.deadline.budget();
         let reservation = self.suspend();
         self.history.enter_pause();
         while let Some(pick) = self.routing.pick(tried, None, self.history.now())
             && let latency = Arc::clone(&self.routing.latencies()[pick.index])
             && let Some(status) = latency.durability.obstacle(self.history.now())
         {
-            let patience = match latency.durability.outage(timeout, self.history.now()) {
-                Some(_) if self.routing.is_bound() && self.has_working_broker() => {
-                    latency.durability.probe_grace(self.history.now())
-                }
-                _ => Duration::MAX,
-            };
-            // Until a probe in flight has ended, nobody knows whether a short outage still lasts.
-            let may_wait = reservation.is_some()
-                && !patience.is_zero()
-                && (waits_for_outage || !latency.durability.is_between_probes(self.history.now()));
-            if may_wait {
+            self.pass_breaker(&self.routing.route().brokers()[pick.index].queue(pick.queue_id)).await?;
+            if reservation.is_some() {
                 let changed = latency.durability.changed(self.history.now());
-                self.history.wait(spec, until(spec.deadline.capped(patience).at(), changed)).await?;
-            } else {
-                // A caller that retries at once must leave its thread to the probe.
-                consume_budget().await;
+                self.history.wait(spec, until(spec.deadline.at(), changed)).await?;
             }
-            if !may_wait || !spec.may_continue(self.history.now()) {
-                return Err(match self.history.attempts() {
-                    [] => SendErrorKind::AwaitingDurability { broker: latency.broker.name.clone(), status },
-                    _ => self.history.last_failure(),
-                });
+            if reservation.is_none() || !spec.may_continue(self.history.now()) {
+                let broker = latency.broker.name.clone();
+                return Err(self.give_up(SendErrorKind::AwaitingDurability { broker, status }).await);
             }
             // A probe may have found that the broker has a new master.
             self.routing.use_newer_route();
@@ -98,13 +120,11 @@ impl<'s> BlockedSend<'_, 's> {
         self.resume().await
     }
 
-    fn has_working_broker(&self) -> bool {
-        let (route, now) = (self.routing.route(), self.history.now());
-        let mut brokers = route.brokers().iter().zip(self.routing.latencies());
-        brokers.any(|(broker, latency)| {
-            !latency.durability.is_lacking()
-                && !self.spec.producer.client.brokers.is_stalled(route, &broker.queue(0), now)
-        })
+    /// The error of a send that stops waiting. `unsent` says that nothing was sent, so it is only used then.
+    async fn give_up(&self, unsent: SendErrorKind) -> SendErrorKind {
+        // A caller that retries at once must leave its thread to the lookup or the probe.
+        consume_budget().await;
+        if self.history.attempts().is_empty() { unsent } else { self.history.last_failure() }
     }
 
     /// Gives up the `max_in_flight` permit, if any, and reserves the bytes that stay retained during the

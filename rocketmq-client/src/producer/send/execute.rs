@@ -26,7 +26,7 @@ use crate::{
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
         policy::{division::Division, overdue::review_interval, plan::Alternative, retry::Decision},
-        state::{ProducerState, permits::SendPermit},
+        state::{ProducerState, permits::SendPermit, turns::Turn},
     },
     runtime::futures::boxed,
 };
@@ -65,6 +65,7 @@ pub(crate) async fn execute(
         history,
         starting: None,
         permit,
+        turn: None,
     };
     send.prepare().await?;
     let mut decision = None;
@@ -100,6 +101,8 @@ struct Execution<'s> {
     starting: Option<OpenAttempt<'s>>,
     /// `None` without `max_in_flight`.
     permit: Option<SendPermit<'s>>,
+    /// Set if this is the one send that waits for a broker in a long outage.
+    turn: Option<Turn>,
 }
 
 /// The result of an attempt: `Break` if the send succeeded, or `Continue` with the retry decision.
@@ -117,11 +120,11 @@ impl<'s> Execution<'s> {
             self.payload.set_sharding_key(None);
         }
         if let Some(missing) = self.routing.missing_queue() {
-            let Self { spec, payload, routing, history, permit, .. } = self;
+            let Self { spec, payload, routing, history, permit, turn, .. } = self;
             if !routing.is_held(&missing) {
                 boxed(routing.find_queue(missing, history)).await?;
             } else if !routing.use_unlisted(&missing, history.now()) {
-                boxed(BlockedSend { spec, permit, payload, routing, history }.until_listed()).await?;
+                boxed(BlockedSend { spec, permit, turn, payload, routing, history }.until_listed()).await?;
             }
         }
         // Batches stay uncompressed: the broker has to split them, and does not decompress.
@@ -144,7 +147,7 @@ impl<'s> Execution<'s> {
         decision: Option<Decision>,
         rival: Option<&Rival>,
     ) -> Result<Submitted<'s>, SendErrorKind> {
-        let Self { spec, payload, routing, retries, history, starting, permit } = self;
+        let Self { spec, payload, routing, retries, history, starting, permit, turn } = self;
         if let Some(decision) = decision {
             if spec.kind == MessageKind::Half {
                 boxed(half::roll_back(spec, history)).await;
@@ -161,6 +164,9 @@ impl<'s> Execution<'s> {
                 boxed(routing.wait_for_new_route(history)).await?;
                 continue;
             };
+            if routing.is_stalled(history.now()) {
+                boxed(BlockedSend { spec, permit, turn, payload, routing, history }.check_queue()).await?;
+            }
             if let Some(ready_at) = retries.ready_at(&pick)
                 && boxed(retries.back_off(spec, ready_at, routing, history)).await?
                     == RouteAfterWait::Replaced
@@ -173,7 +179,7 @@ impl<'s> Execution<'s> {
                 boxed(check_connection(spec, &latency.broker.peer, history)).await;
             }
             if routing.leave_unlisted(history.now())? {
-                boxed(BlockedSend { spec, permit, payload, routing, history }.until_listed()).await?;
+                boxed(BlockedSend { spec, permit, turn, payload, routing, history }.until_listed()).await?;
                 continue;
             }
             let latency = &routing.latencies()[pick.index];
@@ -192,8 +198,11 @@ impl<'s> Execution<'s> {
                     // The attempts in flight need the permit, and are a better bet.
                     return Err(history.last_failure());
                 }
-                boxed(BlockedSend { spec, permit, payload, routing, history }.until_durable(retries.tried()))
-                    .await?;
+                boxed(
+                    BlockedSend { spec, permit, turn, payload, routing, history }
+                        .until_durable(retries.tried()),
+                )
+                .await?;
                 continue;
             }
             retries.begin_attempt();

@@ -190,7 +190,7 @@ impl<'s> BrokerWait<'s> {
             Err(_) => return None,
         };
         let late = exchange.transport_error().and_then(TransportError::late_answer);
-        self.spec.producer.client.brokers.record(self.broker(), evidence, late);
+        self.spec.producer.client.brokers.record(self.broker(), evidence, self.began, late);
         Some(evidence)
     }
 

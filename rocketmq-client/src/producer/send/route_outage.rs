@@ -1,7 +1,5 @@
 //! Lets a send without a usable route wait out an outage of the name servers or of a master.
 
-use std::time::Duration;
-
 use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep_until};
 
@@ -19,16 +17,6 @@ use crate::{
 pub(crate) enum OnOutage {
     Wait,
     Fail,
-}
-
-impl OnOutage {
-    /// The longest outage of a broker that a message with this `timeout` waits for.
-    pub(crate) const fn patience(self, timeout: Duration) -> Duration {
-        match self {
-            Self::Wait => timeout,
-            Self::Fail => Duration::ZERO,
-        }
-    }
 }
 
 /// Whether a send with these settings waits out a name server outage. The rule is the same as for brokers.

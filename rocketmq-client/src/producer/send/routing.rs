@@ -10,10 +10,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use rocketmq_transport::Stage;
-use tokio::{
-    task::coop::consume_budget,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use super::{
     history::History,
@@ -102,9 +99,17 @@ impl<'s> Routing<'s> {
         &self.route
     }
 
-    /// Whether the send may use only one queue.
-    pub(super) const fn is_bound(&self) -> bool {
-        self.queue.is_some()
+    /// The only queue that the send may use, if it is bound to one.
+    pub(super) const fn queue(&self) -> Option<&MessageQueue> {
+        self.queue.as_ref()
+    }
+
+    /// Whether the send is bound to a broker that may be down. Replies keep their latencies in another table,
+    /// and are never held back.
+    #[inline]
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        let Some(queue) = self.queue.as_ref().filter(|_| !self.spec.kind.is_reply()) else { return false };
+        self.spec.producer.client.brokers.is_stalled(&self.route, queue, now)
     }
 
     /// Returns the send's required queue if it is not in the route.
@@ -156,39 +161,25 @@ impl<'s> Routing<'s> {
         Ok(true)
     }
 
-    /// Waits until the broker of the send's key is back in the route, or the key has moved. Fails at the
-    /// deadline, or once the broker has been absent for the send's timeout.
-    pub(super) async fn wait_for_held_queue(&mut self, history: &mut History) -> Result<(), SendErrorKind> {
+    /// Waits for any other route, since one without the send's queue may end the hold of its key. Returns
+    /// whether one has come by `end` and the deadline.
+    pub(super) async fn wait_for_other_route(
+        &mut self,
+        end: Option<Instant>,
+        history: &mut History,
+    ) -> Result<bool, SendErrorKind> {
         let SendSpec { producer, deadline, .. } = *self.spec;
-        let routes = &producer.client.routes;
-        history.enter(Stage::Route);
-        while let Some(missing) = self.missing_queue() {
-            if !self.is_held(&missing) {
-                return Err(SendErrorKind::NoSuchQueue(missing));
-            }
-            // A route without the queue matters too, since it may end the hold.
-            let stale = StaleRoute { queue: None, ..self.stale() };
-            let broker = self.held_broker(&missing, history.now());
-            let renewed = async {
-                // A caller that retries at once must leave its thread to the lookup.
-                consume_budget().await;
-                match broker {
-                    HeldBroker::Awaited(end) => until(end, routes.renewed(stale, deadline)).await,
-                    HeldBroker::Doubtful => routes.settled(stale).await,
-                    HeldBroker::Running(_) | HeldBroker::Overdue => routes.replacement(&stale),
-                }
-            };
-            let route = history.wait(self.spec, until(deadline.at(), renewed)).await?.flatten();
-            let absent = || SendErrorKind::BrokerAbsent { broker: missing.shared_broker().clone() };
-            *self = Self::new(self.spec, route.ok_or_else(absent)?)?;
-        }
-        Ok(())
+        let renewed = producer.client.routes.renewed(StaleRoute { queue: None, ..self.stale() }, deadline);
+        let limit = end.map_or(deadline, |end| deadline.capped_at(end));
+        let Some(route) = history.wait(self.spec, until(limit.at(), renewed)).await? else {
+            return Ok(false);
+        };
+        *self = Self::new(self.spec, route)?;
+        Ok(true)
     }
 
     fn held_broker(&self, queue: &MessageQueue, now: Instant) -> HeldBroker {
-        let SendSpec { producer, deadline, when_unreachable, attempts, .. } = *self.spec;
-        let patience = on_outage(when_unreachable, attempts).patience(deadline.budget());
-        producer.client.routes.held_broker(queue, patience, now)
+        self.spec.producer.client.routes.held_broker(queue, now)
     }
 
     /// The queue for the next attempt. `None` if no broker may be used.

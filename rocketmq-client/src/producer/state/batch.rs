@@ -25,7 +25,10 @@ use tokio::{
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Span;
 
-use super::in_flight::{BatchPermit, BatchesInFlight};
+use super::{
+    in_flight::{BatchPermit, BatchesInFlight},
+    sharding_keys::ListPauses,
+};
 use crate::{
     message::{Message, UniqueKey},
     producer::{
@@ -112,6 +115,8 @@ pub(crate) struct BatchEntry {
     pub(crate) charge: u32,
     /// Whether the message was submitted for a stalled broker, and holds a permit for that.
     pub(crate) is_stalled: bool,
+    /// Set for a message of `send_in_order`. Its failure pauses only that list, and does not reach `flush`.
+    pub(crate) list: Option<Arc<ListPauses>>,
     /// Messages are numbered in the order in which they join.
     number: usize,
 }
@@ -157,6 +162,7 @@ impl BatchEntry {
             size,
             charge: 0,
             is_stalled: false,
+            list: None,
             number: 0,
         }
     }

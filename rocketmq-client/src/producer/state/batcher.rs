@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     cluster::brokers::send_window::{WaitQueue, is_next},
-    message::{queue::MessageQueue, validate},
+    message::{Message, queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
     runtime::sync::Mutex,
 };
@@ -365,7 +365,7 @@ impl Batcher {
         let is_head = may_divide && !is_tried && !entry.is_stalled;
         let joining = if is_head { Joining::SubmittedAlone } else { joining };
         let mut admit = || {
-            if let Some(paused) = topic.keys.refusal(entry.key()) {
+            if let Some(paused) = topic.keys.refusal(&entry) {
                 return Err(NotJoined::Paused(paused));
             }
             if let Some(QueueBatches { batches, waiters, .. }) = &known {
@@ -525,14 +525,16 @@ impl Batcher {
     ) -> Vec<(Arc<Batch>, PausedEntries)> {
         self.with_topic(queue.topic(), |TopicBatches { ordered, keys, .. }| {
             for (entry, error) in failed {
-                keys.pause(entry.key(), error);
+                keys.pause(entry, &error.pausing_key());
             }
             let mut later = Vec::new();
             let Some(known) = ordered.get(queue) else { return later };
             for batch in &known.batches {
                 let mut paused = PausedEntries::new();
-                for entry in batch.extract(|entry| keys.pause_of(entry.key()).is_some()) {
-                    if let Some(kind) = keys.pause_of(entry.key()) {
+                for entry in batch.extract(|entry| keys.pause_of(entry).is_some()) {
+                    if let Some(kind) = keys.pause_of(&entry) {
+                        // Its list must stay paused, even if the application resumes the key.
+                        keys.pause(&entry, &kind);
                         paused.push((entry, kind));
                     }
                 }
@@ -540,6 +542,26 @@ impl Batcher {
             }
             later
         })
+    }
+
+    /// Pauses the keys of `entries`, which have left their batch and are about to fail with `cause`.
+    pub(crate) fn pause_taken(&self, entries: &[BatchEntry], cause: &SendErrorKind) {
+        for entry in entries {
+            self.with_topic(entry.message.topic(), |topic| topic.keys.pause(entry, cause));
+        }
+    }
+
+    /// The error with which a new `entry` is refused because of a pause, if any.
+    pub(crate) fn refusal(&self, entry: &BatchEntry) -> Option<SendErrorKind> {
+        self.with_topic(entry.message.topic(), |topic| topic.keys.refusal(entry))
+    }
+
+    /// Treats the refusal of `message` as its failure: pauses its key, and keeps `error` for the next flush.
+    /// Returns whether an older pause was forgotten.
+    pub(crate) fn pause_refused(&self, message: &Message, error: &SendError) -> bool {
+        self.failed(error);
+        let key = message.sharding_key().unwrap_or_default();
+        self.with_topic(message.topic(), |topic| topic.keys.pause_refused(key, error))
     }
 
     /// Sends the messages submitted so far without their delay, and waits until they have finished. Returns

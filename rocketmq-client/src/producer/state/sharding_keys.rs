@@ -1,7 +1,7 @@
 //! Tracks one topic's sharding keys, to keep submitted messages in order.
 //!
-//! A key stays bound to one queue while it has unfinished messages, and is paused when one of them fails. The
-//! batcher accesses this state under its lock.
+//! A key stays bound to one queue while it has unfinished messages. It is paused when one of them fails, or
+//! when `submit` refuses one because its broker is down. The batcher accesses this state under its lock.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,9 +10,11 @@ use std::{
 
 use rocketmq_transport::Certainty;
 
+use super::batch::BatchEntry;
 use crate::{
     message::queue::MessageQueue,
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
+    runtime::sync::Mutex,
 };
 
 /// A sharding key that a failure has paused. [`Producer::submit`](crate::Producer::submit) refuses its
@@ -34,22 +36,38 @@ pub struct PausedKey {
 pub(super) struct ShardingKeys {
     /// For each key with unfinished messages: their queue and their count.
     unfinished: HashMap<Box<str>, (MessageQueue, usize)>,
-    /// For each paused key: the failed message's id, and whether it may have been stored.
-    paused: BTreeMap<Arc<str>, (Arc<str>, Certainty)>,
+    /// The keys that the failure of an accepted message has paused. They are never forgotten.
+    failed: PausesByKey,
+    /// The keys that a refusal has paused, each with its position in `refusals`.
+    refused: BTreeMap<Arc<str>, (Pause, u64)>,
+    /// The same keys, oldest first.
+    refusals: BTreeMap<u64, Arc<str>>,
 }
 
+/// The id of the message that has paused a key, and whether it may have been stored.
+type Pause = (Arc<str>, Certainty);
+type PausesByKey = BTreeMap<Arc<str>, Pause>;
+
+/// The keys, by topic, that failures have paused for the rest of one list of `send_in_order`.
+#[derive(Default)]
+pub(crate) struct ListPauses(Mutex<BTreeMap<Arc<str>, PausesByKey>>);
+
 impl ShardingKeys {
-    /// Returns the `KeyPaused` error if `key` is paused.
-    pub(super) fn pause_of(&self, key: &str) -> Option<SendErrorKind> {
-        self.paused.get(key).map(paused)
+    /// Returns the `KeyPaused` error if the accepted `entry` is behind a failed message. A refusal does not
+    /// count, since the refused message came later.
+    pub(super) fn pause_of(&self, entry: &BatchEntry) -> Option<SendErrorKind> {
+        let of_list =
+            || entry.list.as_ref()?.0.lock().get(entry.message.topic())?.get(entry.key()).map(paused);
+        self.failed.get(entry.key()).map(paused).or_else(of_list)
     }
 
-    /// Returns the error with which a new message is refused, if any. Once too many keys are paused, all keys
-    /// are refused.
-    pub(super) fn refusal(&self, key: &str) -> Option<SendErrorKind> {
-        match self.pause_of(key) {
+    /// Returns the error with which a new message is refused, if any. Once too many accepted messages have
+    /// paused their keys, all keys are refused.
+    pub(super) fn refusal(&self, entry: &BatchEntry) -> Option<SendErrorKind> {
+        let refused = || self.refused.get(entry.key()).map(|(pause, _)| paused(pause));
+        match self.pause_of(entry).or_else(refused) {
             // The key itself is not paused, so the error names the failed message of another key.
-            None if self.paused.len() >= MAX_PAUSED => self.paused.values().next().map(paused),
+            None if self.failed.len() >= MAX_PAUSED => self.failed.values().next().map(paused),
             pause => pause,
         }
     }
@@ -72,25 +90,55 @@ impl ShardingKeys {
         }
     }
 
-    pub(super) fn pause(&mut self, key: &str, error: &SendError) {
-        self.paused.entry(key.into()).or_insert_with(|| (error.message_id().into(), error.certainty()));
+    /// Pauses the key of an accepted `entry` that has failed, for its list or else for the producer.
+    pub(super) fn pause(&mut self, entry: &BatchEntry, cause: &SendErrorKind) {
+        let SendErrorKind::KeyPaused { message_id, certainty } = cause else { return };
+        let pause = || (Arc::clone(message_id), *certainty);
+        if let Some(list) = &entry.list {
+            let mut topics = list.0.lock();
+            let keys = topics.entry(Arc::clone(entry.message.shared_topic())).or_default();
+            keys.entry(entry.key().into()).or_insert_with(pause);
+        } else {
+            self.forget_refusal(entry.key());
+            self.failed.entry(entry.key().into()).or_insert_with(pause);
+        }
+    }
+
+    /// Pauses `key` for a refused message. Returns whether the oldest such pause was forgotten to make room.
+    pub(super) fn pause_refused(&mut self, key: &str, error: &SendError) -> bool {
+        if self.failed.contains_key(key) || self.refused.contains_key(key) {
+            return false;
+        }
+        let position = self.refusals.last_key_value().map_or(0, |(last, _)| last + 1);
+        let key = Arc::<str>::from(key);
+        self.refusals.insert(position, Arc::clone(&key));
+        self.refused.insert(key, ((error.message_id().into(), error.certainty()), position));
+        let oldest = if self.refused.len() > MAX_PAUSED { self.refusals.pop_first() } else { None };
+        oldest.is_some_and(|(_, key)| self.refused.remove(&key).is_some())
+    }
+
+    fn forget_refusal(&mut self, key: &str) -> bool {
+        self.refused.remove(key).is_some_and(|(_, position)| self.refusals.remove(&position).is_some())
     }
 
     pub(super) fn has_paused(&self) -> bool {
-        !self.paused.is_empty()
+        !self.failed.is_empty() || !self.refused.is_empty()
     }
 
     /// Resumes `key`, and returns whether it was paused.
     pub(super) fn resume(&mut self, key: &str) -> bool {
-        self.paused.remove(key).is_some()
+        self.failed.remove(key).is_some() || self.forget_refusal(key)
     }
 
     pub(super) fn resume_all(&mut self) {
-        self.paused.clear();
+        self.failed.clear();
+        self.refused.clear();
+        self.refusals.clear();
     }
 
     pub(super) fn paused(&self, topic: &Arc<str>) -> impl Iterator<Item = PausedKey> {
-        self.paused.iter().map(|(key, (message_id, certainty))| PausedKey {
+        let refused = self.refused.iter().map(|(key, (pause, _))| (key, pause));
+        self.failed.iter().chain(refused).map(|(key, (message_id, certainty))| PausedKey {
             topic: Arc::clone(topic),
             key: Arc::clone(key),
             message_id: Arc::clone(message_id),
@@ -99,9 +147,10 @@ impl ShardingKeys {
     }
 }
 
-fn paused((message_id, certainty): &(Arc<str>, Certainty)) -> SendErrorKind {
+fn paused((message_id, certainty): &Pause) -> SendErrorKind {
     SendErrorKind::KeyPaused { message_id: Arc::clone(message_id), certainty: *certainty }
 }
 
-/// With this many paused keys, a topic refuses all messages with keys, which bounds the memory used.
+/// Bounds the memory of a topic's pauses of each kind. With this many failed keys, the topic refuses all
+/// messages with keys. Beyond this many refused keys, it forgets the oldest.
 const MAX_PAUSED: usize = 1 << 16;

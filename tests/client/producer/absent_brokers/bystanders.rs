@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use rocketmq_client::{Producer, ProducerBuilder, SendOptions, WhenUnreachable};
+use rocketmq_client::{Message, Producer, ProducerBuilder, SendOptions, WhenUnreachable};
 use rocketmq_transport::{Limit, RequestDeadline, test_support::LogSink};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +17,8 @@ use super::{Servers, assert_absent, keyed, route, route_with, started};
 use crate::{
     producer::ordered_sends::batches_of,
     support::{
-        network::{MS, ROUTE, Reply, SEND, Scripted},
+        group_network::logged,
+        network::{MS, ROUTE, Reply, SEND, Scripted, message},
         sweep,
         values::SECOND,
     },
@@ -30,6 +31,10 @@ async fn wait_of(producer: &Producer, key: u8) -> Duration {
     error.elapsed()
 }
 
+async fn waits_of<const N: usize>(producer: &Producer, keys: [u8; N]) -> Vec<Duration> {
+    join_all(keys.map(|key| wait_of(producer, key))).await
+}
+
 #[tokio::test(start_paused = true)]
 async fn sends_wait_until_their_own_broker_has_been_absent_for_their_timeout() {
     let (producer, servers) = started(|it| it).await;
@@ -38,17 +43,18 @@ async fn sends_wait_until_their_own_broker_has_been_absent_for_their_timeout() {
         sleep(2 * SECOND).await;
         wait_of(&producer, 1).await
     };
-    assert_eq!(tokio::join!(wait_of(&producer, 1), later), (3 * SECOND, SECOND));
-    assert_eq!(wait_of(&producer, 1).await, Duration::ZERO);
+    assert_eq!(tokio::join!(wait_of(&producer, 1), later), (3 * SECOND, 3 * SECOND));
+    assert_eq!(waits_of(&producer, [1, 1, 4]).await, [3 * SECOND, Duration::ZERO, Duration::ZERO]);
     servers.change(route("a")).await;
-    assert_eq!([wait_of(&producer, 1).await, wait_of(&producer, 2).await], [Duration::ZERO, 3 * SECOND]);
+    let waits = waits_of(&producer, [1, 1, 2, 2]).await;
+    assert_eq!(waits, [3 * SECOND, Duration::ZERO, 3 * SECOND, 3 * SECOND]);
 
     let mut patient = SendOptions::default();
     patient.deadline = Some(RequestDeadline::after(120 * SECOND));
     let sent = tokio::join!(producer.send_with(keyed(1), patient), servers.list(route("abc"))).0;
     assert_eq!(sent.unwrap().broker(), "b");
     servers.change(route("ac")).await;
-    assert_eq!(wait_of(&producer, 1).await, 3 * SECOND, "this is another absence");
+    assert_eq!(waits_of(&producer, [1, 1]).await, [3 * SECOND; 2], "this is another absence");
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,10 +71,23 @@ async fn failing_at_once_floods_nothing_and_waits_for_no_name_server() {
         wait_of(&producer, 1).await;
         servers.route.set(later);
         let (log, lookups) = (LogSink::install(), servers.name_server.count(ROUTE));
-        for _ in 0..500 {
-            assert_eq!(wait_of(&producer, 1).await, Duration::ZERO, "{later:?}");
-            assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
-            sleep(40 * MS).await;
+        let waiter = async {
+            loop {
+                wait_of(&producer, 1).await;
+            }
+        };
+        let others = async {
+            for _ in 0..500 {
+                assert_eq!(wait_of(&producer, 1).await, Duration::ZERO, "{later:?}");
+                assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
+                producer.resume_all_keys();
+                sleep(40 * MS).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = waiter => {}
+            () = others => {}
         }
         let lookups = servers.name_server.count(ROUTE) - lookups;
         let lines = log.lines().iter().filter(|line| format!("{line:?}").contains("RMQ-C27")).count();
@@ -84,35 +103,71 @@ async fn a_rare_message_does_not_fail_for_an_absence_that_has_ended() {
         wait_of(&producer, 1).await;
         servers.route.set(route("abc"));
         sleep(5 * SECOND).await;
-        let sent = match submits {
-            true => producer.submit(keyed(1)).await.unwrap().await,
-            false => producer.send(keyed(1)).await,
+        let send = async |key| match submits {
+            true => producer.submit(keyed(key)).await.unwrap().await,
+            false => producer.send(keyed(key)).await,
         };
-        assert_eq!(sent.unwrap().broker(), "b");
+        for sent in join_all([1, 4, 7].map(send)).await {
+            assert_eq!(sent.unwrap().broker(), "b");
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn submit_refuses_without_a_pause_and_a_message_that_it_has_accepted_pauses_its_key() {
+async fn a_refusal_in_an_outage_pauses_its_key_and_reaches_flush() {
     let (producer, servers) = started(|it| it).await;
     servers.change(route("ac")).await;
-    assert_absent(&producer.submit(keyed(4)).await.unwrap().await.unwrap_err());
-    assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
-    assert_eq!(Vec::from_iter(producer.paused_keys().iter().map(|paused| &*paused.key)), ["4"]);
-    servers.change(route("abc")).await;
+    wait_of(&producer, 1).await;
+    let waiting = producer.submit(keyed(4)).await.unwrap();
+    for key in [1, 4] {
+        assert_absent(&producer.submit(keyed(key)).await.unwrap_err());
+    }
+    producer.submit(keyed(0)).await.unwrap().await.unwrap();
+    assert_eq!(Vec::from_iter(producer.paused_keys().iter().map(|paused| &*paused.key)), ["1", "4"]);
+
+    // The refusal of a later message does not stop the accepted one.
+    servers.route.set(route("abc"));
+    waiting.await.unwrap();
+    assert_absent(&producer.flush().await.unwrap_err());
+    assert_eq!(producer.submit(keyed(1)).await.unwrap_err().code_id(), "RMQ-C23");
+    assert!(producer.resume_key("orders", "1"));
     producer.submit(keyed(1)).await.unwrap().await.unwrap();
-    assert_eq!(producer.submit(keyed(4)).await.unwrap_err().code_id(), "RMQ-C23");
+    producer.flush().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_does_not_wait_for_outages_pauses_no_key_for_an_absent_broker() {
+#[ignore = "long: tests/run has it"]
+async fn only_the_oldest_refusals_are_forgotten_and_the_topic_never_stops() {
+    let (producer, servers) = started(|it| it.select_queue(|key, _| key.parse().unwrap_or(1))).await;
+    servers.change(route("ac")).await;
+    producer.submit(keyed(1)).await.unwrap().await.unwrap_err();
+    let (log, _waiting) = (LogSink::install(), producer.submit(order(0)).await.unwrap());
+    for number in 1..=65_538 {
+        if number == 65_537 {
+            assert!(!logged(&log, "paused_keys_forgotten"));
+        }
+        assert_absent(&producer.submit(order(number)).await.unwrap_err());
+    }
+    assert!(logged(&log, "paused_keys_forgotten"));
+    assert_eq!(producer.paused_keys().len(), 65_537);
+    let was_paused = ["1", "order-1", "order-2", "order-3"].map(|key| producer.resume_key("orders", key));
+    assert_eq!(was_paused, [true, false, false, true]);
+    producer.submit(keyed(0)).await.unwrap().await.unwrap();
+}
+
+fn order(number: usize) -> Message {
+    message().with_sharding_key(format!("order-{number}")).expect("a valid key")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_does_not_wait_for_outages_accepts_nothing_for_an_absent_broker() {
     let settings: [fn(ProducerBuilder) -> _; 2] =
         [|it| it.when_unreachable(WhenUnreachable::Fail), |it| it.attempts(1)];
     for settings in settings {
         let (producer, servers) = started(settings).await;
         servers.change(route("ac")).await;
         assert_absent(&producer.submit(keyed(1)).await.unwrap_err());
-        assert_eq!(producer.paused_keys(), []);
+        assert_eq!(producer.paused_keys().len(), 1);
     }
 }
 
@@ -124,7 +179,9 @@ async fn a_loop_that_has_filled_the_queue_of_an_absent_broker_goes_on_after_one_
     for key in 10..100 {
         drop(producer.submit(keyed(key)).await);
     }
-    assert_eq!((began.elapsed(), producer.paused_keys().len()), (3 * SECOND, 2));
+    assert_eq!(began.elapsed(), 3 * SECOND);
+    producer.flush().await.unwrap_err();
+    assert_eq!(producer.paused_keys().len(), 30);
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +219,7 @@ async fn submit_burst(producer: &Producer) -> (usize, usize) {
         }
     }
     let failed = join_all(pending).await.iter().filter(|sent| sent.is_err()).count();
-    assert_eq!(producer.paused_keys().len(), failed);
+    assert_eq!(producer.paused_keys().len(), refused + failed);
     producer.resume_all_keys();
     (refused, failed)
 }
@@ -176,8 +233,8 @@ async fn submit_accepts_only_probes_for_a_broker_that_has_long_lacked_durability
         sleep(SECOND).await;
     }
     let requests = broker.count(SEND);
-    assert_eq!([submit_burst(&producer).await, submit_burst(&producer).await], [(29, 1), (30, 0)]);
-    assert_eq!(broker.count(SEND), requests + 1);
+    assert_eq!([submit_burst(&producer).await, submit_burst(&producer).await], [(28, 2), (29, 1)]);
+    assert_eq!(broker.count(SEND), requests + 3);
 
     // Nothing is known after a pause, so all messages wait for the probe.
     status.store(0, Relaxed);

@@ -243,7 +243,9 @@ fn a_long_outage_with_a_key_for_each_order_does_not_stop_the_topic() {
         sleep(6 * SECOND).await;
         let mut refused = 0;
         for number in 180_000..180_000 + QUEUES {
-            refused += usize::from(async { outage.producer.submit(scattered(number, 4)).await?.await }.await.is_err());
+            refused += usize::from(
+                async { outage.producer.submit(scattered(number, 4)).await?.await }.await.is_err(),
+            );
         }
         refused
     };
@@ -272,7 +274,9 @@ fn a_job_that_submits_its_failures_again_at_its_end_keeps_the_order_of_keys() {
 
         let mut copies = BTreeSet::new();
         let mut by_key = BTreeMap::<_, Vec<_>>::new();
-        for record in cluster.brokers().log.iter().filter(|it| it.message != WARM_UP && copies.insert(it.message)) {
+        for record in
+            cluster.brokers().log.iter().filter(|it| it.message != WARM_UP && copies.insert(it.message))
+        {
             by_key.entry(record.message % 48).or_default().push(record.message);
         }
         assert_eq!(copies.len(), 240);

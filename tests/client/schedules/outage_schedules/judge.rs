@@ -27,8 +27,6 @@ pub(super) struct Run {
     pub(super) ended: Instant,
     /// When the application resumed its keys.
     pub(super) resumed: Instant,
-    /// The number of keys that the fault has paused after its [grace period](Schedule::grace).
-    pub(super) paused_later: usize,
     pub(super) refused_new_key: Option<SendError>,
     pub(super) shutdown: Duration,
     pub(super) calls: Vec<Call>,
@@ -44,7 +42,7 @@ fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
 impl Schedule {
     /// How long a fault may hold up bystanders: one timeout from the call that finds it, and then until the
     /// next lookup or probe.
-    pub(super) fn grace(self) -> Duration {
+    fn grace(self) -> Duration {
         PACE + self.timeout + PACE
     }
 }
@@ -55,7 +53,6 @@ impl Run {
             self.bystanders_succeed(),
             self.bystanders_keep_their_rate(),
             self.copies_are_few(),
-            self.paused_keys_are_few(),
             self.producer_is_as_good_as_new(),
             self.receipts_are_true(brokers),
             self.no_commit_is_repeated(),
@@ -101,15 +98,6 @@ impl Run {
             }
         }
         Ok(())
-    }
-
-    /// After the grace period, only a probe may pause a key. Otherwise a greater load would fill the table of
-    /// paused keys, and stop the whole topic.
-    fn paused_keys_are_few(&self) -> Verdict {
-        let probes = self.exchanges.iter().filter(|it| matches!(it.response, Some((_, SLAVE_NOT_AVAILABLE))));
-        require(self.paused_later <= probes.count(), || {
-            format!("{} more keys were paused", self.paused_later)
-        })
     }
 
     fn producer_is_as_good_as_new(&self) -> Verdict {

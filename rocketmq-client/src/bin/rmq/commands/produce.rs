@@ -64,7 +64,6 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     let producer = settings.producer(&client, settings.compression)?;
     producer.start().await.map_err(|error| CommandError::failed(ErrorChain::new(&error)))?;
     let restore_compression = settings.compression.unwrap_or_default();
-    let pauses_in_outage = !settings.is_ordered && !settings.fails_early();
     let worker = Worker {
         producer: producer.clone(),
         restore_compression,
@@ -76,7 +75,6 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         budget: settings.budget,
         mode: settings.mode,
         is_ordered: settings.is_ordered,
-        pauses_in_outage,
         keep_queue: args.keep_queue.then(Once::new),
         report: ReportBuffer::new(args.output, settings.mode),
         input,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use rocketmq_client::{
     AutoBatch, Client, ClientBuilder, Compression, CompressionFormat, Delay, Duplicates, EmbeddedBroker,
-    Message, MessageError, MessageQueue, Producer, QueueSelector, SendOptions, WhenUnreachable,
+    Message, MessageError, MessageQueue, Producer, QueueSelector, SendOptions, WhenUnreachable, cli_bridge,
 };
 use rocketmq_transport::{ErrorChain, HeaderEncoding};
 
@@ -117,12 +117,9 @@ impl ProduceSettings {
             Some(compression) => builder.compression(compression),
             None => builder,
         };
-        builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))
-    }
-
-    /// Whether the user has asked that sends do not wait for a broker in an outage.
-    pub(super) fn fails_early(&self) -> bool {
-        self.when_unreachable == WhenUnreachable::Fail || self.attempts == Some(1)
+        cli_bridge::waiting_out_outages(builder)
+            .build()
+            .map_err(|error| CommandError::usage(ErrorChain::new(&error)))
     }
 }
 

@@ -11,7 +11,7 @@ use rocketmq_client::{
     SendReceipt, SendStatus, cli_bridge::OrderedSender,
 };
 use rocketmq_transport::{Excerpt, Stage};
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -46,8 +46,6 @@ pub(super) struct Worker {
     pub(super) mode: SendMode,
     /// Whether the run keeps the order of its input. It then has one worker.
     pub(super) is_ordered: bool,
-    /// False if the first failure ends the run, or if the user has asked for early failures.
-    pub(super) pauses_in_outage: bool,
     pub(super) sender: OrderedSender,
     /// Set with `--keep-queue`. It limits the note about missing queues to one.
     pub(super) keep_queue: Option<Once>,
@@ -141,14 +139,12 @@ impl Worker {
             let ended = self.send_in_transaction(message, options, end).await;
             self.give_up_without_name_server(&ended);
             report.add(&SendEvent::of_transaction(seq, &ended), bytes);
-            self.pause_in_outage(&ended).await;
             return ended.is_ok_and(|ended| ended.end.is_ok());
         }
         match self.mode {
             SendMode::Acknowledged => {
                 let ended = producer.send_with(message, options).await;
                 self.report_send(seq, bytes, &ended);
-                self.pause_in_outage(&ended).await;
                 ended.is_ok()
             }
             SendMode::Oneway => match producer.send_oneway(message).await {
@@ -159,7 +155,6 @@ impl Worker {
                 ended => {
                     self.give_up_without_name_server(&ended);
                     report.add(&SendEvent::oneway(seq, &ended), bytes);
-                    self.pause_in_outage(&ended).await;
                     ended.is_ok()
                 }
             },
@@ -173,20 +168,6 @@ impl Worker {
                 self.report.add_success(bytes, receipt.elapsed())
             }
             ended => self.report.add(&SendEvent::new(seq, ended), bytes),
-        }
-    }
-
-    /// Waits out the timeout of a send that has failed early in its broker's outage. Otherwise a few seconds
-    /// of such failures would use up the whole input.
-    async fn pause_in_outage<T>(&self, ended: &Result<T, SendError>) {
-        if let Err(error) = ended
-            && self.pauses_in_outage
-            && matches!(
-                error.kind(),
-                SendErrorKind::BrokerAbsent { .. } | SendErrorKind::AwaitingDurability { .. }
-            )
-        {
-            self.stop.run_until_cancelled(sleep(self.budget.saturating_sub(error.elapsed()))).await;
         }
     }
 
