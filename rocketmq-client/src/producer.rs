@@ -6,6 +6,7 @@
 //! Besides [`Producer::send`], use:
 //!
 //! - [`Producer::submit`], [`AutoBatch`] or [`Producer::send_batches`] to send many messages in batches;
+//! - [`Producer::send_in_order`] to send a list in the order of each sharding key;
 //! - [`Producer::begin_transaction`] to tie a message to a database transaction;
 //! - [`Producer::request`] to wait for a consumer's reply;
 //! - [`SendError::late_outcome`] or [`Producer::resolve_unknown`] to resolve an unknown outcome.
@@ -13,6 +14,7 @@
 pub(crate) mod batch;
 mod builder;
 mod handle;
+mod in_order;
 mod outcome;
 mod policy;
 mod recall;

@@ -3,6 +3,7 @@
 mod breaker;
 mod bystanders;
 mod guide;
+mod lists;
 mod unlisted;
 
 use std::time::Duration;

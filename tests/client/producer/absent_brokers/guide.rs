@@ -1,6 +1,6 @@
-//! The function `publish` of the guide to order.
+//! The function `publish` of the guide to order, and that of version 0.3.0, which applications have copied.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use rocketmq_client::{EmbeddedBroker, Message, Producer, SendError};
 use rocketmq_transport::{AclSigner, test_support::steady_clock};
@@ -14,8 +14,27 @@ use crate::{
     },
 };
 
+/// Returns when each event is stored or dropped. Fails only if trying again would not help.
+async fn publish(producer: &Producer, mut events: Vec<Message>) -> Result<(), SendError> {
+    loop {
+        let outcomes = producer.send_in_order(&events).await;
+        for (event, outcome) in std::mem::take(&mut events).into_iter().zip(outcomes) {
+            match outcome {
+                Ok(_) => {}
+                Err(error) if error.is_caused_by_message() => eprintln!("dropping an event: {error}"),
+                Err(error) if error.is_permanent() => return Err(error),
+                Err(_) => events.push(event), // The client has logged the failure.
+            }
+        }
+        if events.is_empty() {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
 /// Removes the events that it has stored or dropped. Fails only if calling it again would not help.
-async fn publish(producer: &Producer, events: &mut Vec<Message>) -> Result<(), SendError> {
+async fn old_publish(producer: &Producer, events: &mut Vec<Message>) -> Result<(), SendError> {
     let mut refused = HashSet::new();
     let mut sends = Vec::new();
     for (index, event) in events.iter().enumerate() {
@@ -58,7 +77,7 @@ fn event(key: &str, body: impl Into<Vec<u8>>) -> Message {
 #[test]
 fn the_guide_has_this_function() {
     let source = include_str!("guide.rs");
-    let function = source.split("\n\n").find(|item| item.starts_with("/// Removes")).unwrap();
+    let function = source.split("\n\n").find(|item| item.starts_with("/// Returns when")).unwrap();
     assert!(function.ends_with("\n}") && include_str!("../../../../docs/guide/order.md").contains(function));
 }
 
@@ -76,12 +95,12 @@ async fn a_key_keeps_its_order_if_its_broker_returns_in_the_middle_of_the_list()
     events.extend(vec![keyed(0); 40]);
     events.extend([event("1", "paid"), event("4", "another key")]);
     let returns = async {
-        tokio::time::sleep(2 * SECOND).await;
+        tokio::time::sleep(4 * SECOND).await;
         servers.route.set(route("abc"));
     };
-    tokio::join!(publish(&producer, &mut events), returns).0.unwrap();
+    tokio::join!(old_publish(&producer, &mut events), returns).0.unwrap();
     assert_eq!((slow.count(SEND), events.len()), (40, 2));
-    publish(&producer, &mut events).await.unwrap();
+    old_publish(&producer, &mut events).await.unwrap();
     let bodies = Vec::from_iter(servers.brokers[1].seen(SEND).iter().map(|send| send.body_bytes()));
     assert_eq!(bodies, ["another key", "ordered", "paid"]);
     assert!(events.is_empty() && producer.paused_keys().is_empty());
@@ -107,15 +126,21 @@ async fn a_wrong_secret_drops_nothing_and_a_message_that_is_too_large_drops_only
 
     let mut valid = vec![event("1", "ordered"), event("1", "paid"), event("2", "ordered")];
     for _ in 0..2 {
-        assert!(publish(&producer("wrong"), &mut valid).await.unwrap_err().is_permanent());
+        assert!(old_publish(&producer("wrong"), &mut valid).await.unwrap_err().is_permanent());
         assert_eq!(valid.len(), 3);
     }
+    assert!(publish(&producer("wrong"), valid).await.unwrap_err().is_permanent());
 
     let producer = producer("secret");
     for _ in 0..3 {
-        publish(&producer, &mut events).await.unwrap();
+        old_publish(&producer, &mut events).await.unwrap();
     }
     let stored = Vec::from_iter(broker.stored("orders").iter().map(|stored| stored.body.clone()));
     assert_eq!(stored, ["ordered", "paid", "shipped"]);
     assert!(events.is_empty());
+
+    let bodies = ["returned".to_owned(), "x".repeat(2_000), "x".repeat(5_000), "refunded".into()];
+    publish(&producer, bodies.map(|body| event("1", body)).into()).await.unwrap();
+    let stored = Vec::from_iter(broker.stored("orders").iter().map(|stored| stored.body.clone()));
+    assert_eq!(stored[3..], ["returned", "refunded"]);
 }

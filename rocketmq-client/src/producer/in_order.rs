@@ -1,0 +1,88 @@
+//! `Producer::send_in_order`, which submits a list and keeps the failures of its keys to itself.
+
+use std::{collections::HashMap, sync::Arc};
+
+use tokio::task::coop::consume_budget;
+
+use super::{
+    handle::Producer,
+    outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
+    state::sharding_keys::ListPauses,
+    submit::Submission,
+};
+use crate::message::Message;
+
+impl Producer {
+    /// Sends a list of messages in the order of each [sharding key](Message::with_sharding_key), and returns
+    /// their outcomes in the order of the list.
+    ///
+    /// The list may have any length, topics and keys. Its messages are batched and paced as by
+    /// [`submit`](Self::submit), and each has its own `timeout`, which starts when its turn has come. They
+    /// follow messages of their keys that were submitted before the call. Concurrent calls are not ordered.
+    ///
+    /// # Errors
+    ///
+    /// Each message can fail as a submitted one does. **After a failure, no later message of that key is
+    /// sent**: those fail with [`SendErrorKind::KeyPaused`], while other keys continue. To keep the order,
+    /// pass the failed messages to the next call, before any newer ones. If a topic's route is not found, its
+    /// remaining messages fail without waiting for another lookup.
+    ///
+    /// Such a pause applies only to this list, so it needs no [`resume_key`](Self::resume_key), and
+    /// [`flush`](Self::flush) does not report these failures. A key that `submit` has paused stays paused,
+    /// and its messages fail here too.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the messages that it has submitted are still sent in order, and the rest of
+    /// the list is not. Their failures are only logged, and leave no key paused. Any message may then be
+    /// stored or missing, so send the whole list again before newer messages, which can cause duplicates.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use rocketmq_client::{Message, Producer};
+    ///
+    /// # async fn doc(producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let event = |text| Message::new("events", text).with_sharding_key("order-17");
+    /// for outcome in producer.send_in_order(&[event("created")?, event("paid")?]).await {
+    ///     println!("stored at offset {}", outcome?.queue_offset());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("ordered", "FIFO", "publish"))]
+    pub async fn send_in_order(&self, messages: &[Message]) -> Vec<Result<SendReceipt, SendError>> {
+        let pauses = Arc::<ListPauses>::default();
+        let mut refused_keys = HashMap::new();
+        let mut unrouted_topics = HashMap::<_, SendErrorKind>::new();
+        let mut sends = Vec::with_capacity(messages.len());
+        for message in messages {
+            consume_budget().await;
+            let mut message = message.clone();
+            // This runs `before_send`, which may change the key.
+            let submission = Submission::new(&self.0, &mut message, Some(&pauses));
+            let topic = Arc::clone(message.shared_topic());
+            let key = message.sharding_key().map(|key| (Arc::clone(&topic), key.to_owned()));
+            let obstacle = key.as_ref().and_then(|key| refused_keys.get(key)).or(unrouted_topics.get(&topic));
+            if let Some(kind) = obstacle {
+                sends.push(Err(submission.hold_back(message, kind.clone())));
+                continue;
+            }
+            let send = submission.run(message).await;
+            if let Err(error) = &send {
+                if let SendErrorKind::Route(_) | SendErrorKind::DeadlineExpired = error.kind() {
+                    // Each further lookup could take a whole timeout.
+                    unrouted_topics.insert(topic, error.kind().clone());
+                }
+                refused_keys.extend(key.map(|key| (key, error.pausing_key())));
+            }
+            sends.push(send);
+        }
+        self.0.batcher.close_submitted();
+        let mut outcomes = Vec::with_capacity(sends.len());
+        for send in sends {
+            outcomes.push(async { send?.await }.await);
+        }
+        outcomes
+    }
+}

@@ -1,0 +1,104 @@
+//! `Producer::send_in_order`.
+
+use std::time::Duration;
+
+use rocketmq_client::{Message, SendError, SendReceipt};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Servers, keyed, route, started};
+use crate::{
+    producer::ordered_sends::batches_of,
+    support::{
+        network::{Reply, SEND, STORED, answer, message},
+        values::SECOND,
+    },
+};
+
+/// The broker that has stored each message, or the code of its error.
+fn summary(outcomes: &[Result<SendReceipt, SendError>]) -> Vec<&str> {
+    outcomes.iter().map(|it| it.as_ref().map_or_else(|error| error.code_id(), SendReceipt::broker)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_message_follows_a_failure_of_its_key_however_long_the_list_is() {
+    let servers = Servers::new(route("abc"));
+    servers.network.always("a:1", Reply::Stored(SECOND, 0));
+    let broker =
+        servers.network.peer("b:1", |_, number| if number == 0 { answer(13, "illegal") } else { STORED });
+    let producer = servers.network.producer().auto_batch(batches_of(1)).build().unwrap();
+    let mut list = vec![keyed(1), keyed(1)];
+    list.extend(vec![keyed(0); 10]);
+    list.extend([keyed(1), keyed(4)]);
+    let outcomes = producer.send_in_order(&list).await;
+    assert_eq!(summary(&outcomes), [&["RMQ-C08", "RMQ-C23"][..], &["a"; 10], &["RMQ-C23", "b"]].concat());
+    assert_eq!((broker.count(SEND), producer.paused_keys()), (2, vec![]));
+    producer.flush().await.unwrap();
+    assert_eq!(summary(&producer.send_in_order(&list[..2]).await), ["b", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_holds_back_its_key_although_the_broker_returns() {
+    let servers = Servers::new(route("abc"));
+    servers.network.always("a:1", Reply::Stored(SECOND, 0));
+    let producer = servers.network.producer().auto_batch(batches_of(1)).build().unwrap();
+    producer.send(keyed(2)).await.unwrap();
+    servers.change(route("ac")).await;
+    producer.send(keyed(1)).await.unwrap_err();
+    let list = [vec![keyed(1), keyed(4)], vec![keyed(0); 10], vec![keyed(1), keyed(4)]].concat();
+    let returns = async {
+        sleep(SECOND).await;
+        servers.route.set(route("abc"));
+    };
+    let outcomes = tokio::join!(producer.send_in_order(&list), returns).0;
+    assert_eq!(summary(&outcomes), [&["b", "RMQ-C27"][..], &["a"; 10], &["b", "RMQ-C23"]].concat());
+    assert_eq!(producer.paused_keys(), []);
+    producer.flush().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pauses_and_failures_of_submit_stay() {
+    let (producer, servers) = started(|it| it).await;
+    servers.change(route("ac")).await;
+    let submitted = producer.submit(keyed(1)).await.unwrap();
+    producer.send_in_order(&[keyed(1), keyed(4)]).await.iter().for_each(|it| assert!(it.is_err()));
+    servers.change(route("abc")).await;
+    assert_eq!(summary(&producer.send_in_order(&[keyed(1), keyed(4)]).await), ["RMQ-C23", "b"]);
+    assert_eq!(producer.flush().await.unwrap_err().message_id(), submitted.await.unwrap_err().message_id());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_submitted_message_that_fails_behind_a_list_pauses_its_key() {
+    let servers = Servers::new(route("abc"));
+    servers.network.always("b:1", answer(13, "illegal"));
+    let producer = servers.network.producer().build().unwrap();
+    producer.send(keyed(0)).await.unwrap();
+    // Both messages share a batch, which is then sent message by message.
+    let list = [keyed(1)];
+    let (outcomes, submitted) = tokio::join!(producer.send_in_order(&list), producer.submit(keyed(1)));
+    assert_eq!(summary(&outcomes), ["RMQ-C08"]);
+    submitted.unwrap().await.unwrap_err();
+    assert_eq!(producer.paused_keys().len(), 1);
+    producer.flush().await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_list_keeps_its_order_and_leaves_no_pause() {
+    let (producer, servers) = started(|it| it.auto_batch(batches_of(1))).await;
+    servers.brokers[1].freeze();
+    timeout(SECOND, producer.send_in_order(&vec![keyed(1); 10])).await.unwrap_err();
+    producer.flush().await.unwrap();
+    servers.brokers[1].thaw();
+    sleep(SECOND).await;
+    assert_eq!((servers.brokers[1].count(SEND), producer.paused_keys()), (2 + 1, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_without_a_route_costs_one_timeout_and_stops_no_other_topic() {
+    let (producer, servers) = started(|it| it).await;
+    servers.route.set(Reply::Silence);
+    let list = [vec![Message::new("other", "body"); 100], vec![keyed(0), message()]].concat();
+    let began = Instant::now();
+    let outcomes = producer.send_in_order(&list).await;
+    assert!(outcomes[..100].iter().all(Result::is_err) && outcomes[100..].iter().all(Result::is_ok));
+    assert!(began.elapsed() < Duration::from_secs(4));
+}
