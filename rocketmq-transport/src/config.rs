@@ -84,7 +84,7 @@ pub struct TransportConfig {
     /// [retired](RetirePolicy) after 3 s instead.
     pub max_write_stall: Duration,
     /// The timeout for one connection attempt (a dial), including name resolution and any handshake. Default
-    /// 3 s.
+    /// 3 s. A [slower lookup](crate::TcpConnector#slow-lookups) continues, and serves the next dial.
     pub connect_timeout: Duration,
     /// The backoff after the first failed dial. It doubles with each further failure, up to
     /// [`max_backoff`](Self::max_backoff), and jitter shortens it by up to half. Default 100 ms.

@@ -9,6 +9,7 @@ mod connector;
 mod dialer;
 mod error;
 mod keep_alive;
+mod lookups;
 mod race;
 mod resolver;
 #[cfg(feature = "socks5")]
@@ -31,7 +32,6 @@ pub use self::socks5::{
 pub(crate) use self::tls::AcceptAny;
 #[cfg(feature = "tls-no-provider")]
 pub use self::tls::{TlsConfig, TlsConfigError, TlsConnector};
-pub(crate) use self::until::until;
 pub use self::{
     connector::{Connecting, Connector, DialOptions, DialProgress},
     dialer::Dialer,
@@ -40,3 +40,4 @@ pub use self::{
     resolver::{Resolver, Resolving},
     tcp::TcpConnector,
 };
+pub(crate) use self::{lookups::lookup_continues, until::until};

@@ -333,6 +333,13 @@ impl Transport {
         self.channels.existing(peer)?.last_received()
     }
 
+    /// Returns whether the latest dial to `peer` has got no further than looking up its host. A request that
+    /// is waiting has then not reached the peer, and says nothing about it.
+    #[must_use]
+    pub fn is_resolving(&self, peer: &Peer) -> bool {
+        self.channels.existing(peer).is_some_and(|channel| channel.is_resolving())
+    }
+
     /// Returns how long the connections' runtime has been stalled since `since`, as in
     /// [`TransportError::client_stalled`].
     ///

@@ -50,6 +50,11 @@ impl Channel {
         waited.map_err(|error| error.with_stall(|period| self.stalled_during(period)))
     }
 
+    /// Whether the latest dial has got no further than looking up the host.
+    pub(crate) fn is_resolving(&self) -> bool {
+        self.dial_progress.is_resolving()
+    }
+
     async fn wait_for_admission(
         &self,
         outbound: &mut Outbound<'_>,

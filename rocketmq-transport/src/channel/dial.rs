@@ -14,7 +14,7 @@ use super::{
     state::Channel,
 };
 use crate::{
-    connect::{Connector, DialOptions, until},
+    connect::{Connector, DialOptions, lookup_continues, until},
     connection::{self, Connection, ConnectionShared, Inbound},
     core::deadline::RequestDeadline,
     error::excerpt::ErrorChain,
@@ -129,6 +129,8 @@ fn settle(
             earlier = connections.add(connection);
             channel.current.store(Some(Arc::clone(connection)));
         }
+        // The dial has waited for its whole timeout, and the next one adds no load: it joins the same lookup.
+        Err(error) if lookup_continues(error) => {}
         Err(error) => connections.backoff.fail(Arc::clone(error), now, &channel.deps.config),
     }
     drop(connections);
@@ -150,7 +152,8 @@ fn settle(
         Err(error) => {
             channel.deps.metrics.dial_failed();
             tracing::info!(peer = %channel.peer, error = %ErrorChain::new(&*error), "dial failed");
-            Err(error)
+            // Without an error, the requests that have time left dial again.
+            if lookup_continues(&error) { Ok(()) } else { Err(error) }
         }
     };
     channel.keeper.notify();

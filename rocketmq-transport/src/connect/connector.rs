@@ -2,6 +2,7 @@
 
 use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 
+use super::resolver::Resolver;
 use crate::{
     core::{deadline::RequestDeadline, sync::Mutex},
     error::excerpt::Excerpt,
@@ -16,6 +17,15 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// it is dropped, and the waiting requests can report only the [`DialProgress`]. A panic fails the dial
     /// with an [`io::Error`] that holds a [`Panicked`](crate::Panicked).
     fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a>;
+
+    /// The resolver with which this connector looks up host names. A client needs it to find all addresses
+    /// of a `dns://` name.
+    ///
+    /// The default is `None`, which suits a connector that leaves names to a proxy. A connector that wraps
+    /// another one, and connects to the same hosts, should return that connector's resolver.
+    fn resolver(&self) -> Option<Arc<dyn Resolver>> {
+        None
+    }
 }
 
 /// The future for a connection attempt.
@@ -63,7 +73,16 @@ impl DialProgress {
         self.0.lock().clone()
     }
 
-    /// Removes the progress of an earlier dial.
+    /// Records that the dial waits for the addresses of its host.
+    pub(super) fn note_resolving(&self) {
+        self.note(RESOLVING);
+    }
+
+    pub(crate) fn is_resolving(&self) -> bool {
+        self.0.lock().as_deref() == Some(RESOLVING)
+    }
+
+    /// Removes the progress of an earlier dial or step.
     pub(crate) fn clear(&self) {
         *self.0.lock() = None;
     }
@@ -74,3 +93,5 @@ impl From<RequestDeadline> for DialOptions {
         Self { deadline, avoid: None, progress: DialProgress::default() }
     }
 }
+
+const RESOLVING: &str = "the host is being resolved";

@@ -48,6 +48,11 @@ pub struct DialFailure {
     pub error: io::Error,
 }
 
+/// The error of a dial that has ended before its lookup, after this time.
+#[derive(Debug, thiserror::Error)]
+#[error("the resolver gave no answer within {} ms", .0.as_millis())]
+pub(super) struct LookupContinues(pub(super) Duration);
+
 impl ConnectError {
     fn io_kind(&self) -> io::ErrorKind {
         match self {

@@ -26,7 +26,8 @@ use crate::io::{peer::Peer, stream::Stream};
 /// Requires the `socks5` feature.
 ///
 /// Rules are checked in the order in which they were added, and the first match wins. If no rule matches, the
-/// connection is direct. The proxy resolves peers' host names, so they need not resolve locally.
+/// connection is direct. The proxy resolves peers' host names, so they need not resolve locally. For
+/// that reason this connector has no [`resolver`](Connector::resolver).
 ///
 /// Connecting to the proxy and waiting for its response count against the dial's deadline. If the proxy
 /// fails, the error is an [`io::Error`] that holds a [`Socks5Error`].

@@ -1,7 +1,6 @@
 //! The default connector: resolves the host and dials its addresses over plain TCP.
 
 use std::{
-    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -15,14 +14,13 @@ use super::{
     dialer::{Dialer, SocketOptions, TcpDialer},
     error::ConnectError,
     keep_alive::KeepAlive,
+    lookups::Lookups,
     race::Race,
     resolver::{Resolver, SystemResolver},
-    until::until,
 };
 use crate::{
     core::deadline::RequestDeadline,
     io::{peer::Peer, stream::Stream},
-    runtime::panic::{UserCode, catch_async},
 };
 
 /// The default connector. It connects over plain TCP with `TCP_NODELAY`, [`KeepAlive`] probes and a
@@ -33,10 +31,17 @@ use crate::{
 /// and the first connection wins. The next dial to the same host starts with that address. At most 128
 /// addresses of a host are dialled, and the winning address is remembered for up to 1,024 hosts.
 ///
-/// The error is an [`io::Error`] that holds a [`ConnectError`] with each address's error, even after a
-/// timeout. Its kind is [`TimedOut`](io::ErrorKind::TimedOut) if any address did not respond; otherwise it is
-/// the kind of the last address's error. Dropping the dial closes its sockets. A name resolution by the
-/// operating system continues on its own thread, and its result is ignored.
+/// The error is an [`io::Error`](std::io::Error) that holds a [`ConnectError`] with each address's error,
+/// even after a timeout. Its kind is [`TimedOut`](std::io::ErrorKind::TimedOut) if any address did not
+/// respond; otherwise it is the kind of the last address's error. Dropping the dial closes its sockets.
+///
+/// # Slow lookups
+///
+/// A name lookup may take 30 s, even if its dial ends earlier, and all dials to a peer share one lookup. If
+/// a dial times out during the lookup, the requests that have time left wait for the next dial.
+///
+/// The addresses from a slow lookup, which takes 1 s or half of its dial's time, are kept for two minutes. A
+/// dial uses them if its own lookup has not finished after 250 ms. Other results are not cached.
 ///
 /// # Examples
 ///
@@ -61,7 +66,7 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct TcpConnector {
-    resolver: Arc<dyn Resolver>,
+    lookups: Arc<Lookups>,
     dialer: Arc<dyn Dialer>,
     /// The default dialer's options, stored so that setting one preserves the others.
     options: SocketOptions,
@@ -79,7 +84,8 @@ impl TcpConnector {
     #[must_use]
     pub fn with_resolver(resolver: Arc<dyn Resolver>) -> Self {
         let options = SocketOptions::default();
-        Self { resolver, dialer: Arc::new(TcpDialer::new(options)), options, preferred: Arc::default() }
+        let lookups = Arc::new(Lookups::new(resolver));
+        Self { lookups, dialer: Arc::new(TcpDialer::new(options)), options, preferred: Arc::default() }
     }
 
     /// Configures TCP keep-alive; `None` disables it. This replaces any custom [`dialer`](Self::dialer).
@@ -134,8 +140,10 @@ impl TcpConnector {
         let (mut addresses, resolving) = match peer.host().parse::<IpAddr>() {
             Ok(literal) => (vec![SocketAddr::new(literal, peer.port())], Duration::ZERO),
             Err(_) => {
-                progress.note("the host is being resolved");
-                (self.resolve(peer, deadline).await?, started.elapsed())
+                progress.note_resolving();
+                let addresses = self.resolve(peer, deadline).await?;
+                progress.clear();
+                (addresses, started.elapsed())
             }
         };
         let has_several = addresses.len() > 1;
@@ -161,17 +169,7 @@ impl TcpConnector {
     }
 
     async fn resolve(&self, peer: &Peer, deadline: RequestDeadline) -> Result<Vec<SocketAddr>, ConnectError> {
-        let started = Instant::now();
-        let resolving = async { until(deadline.at(), self.resolver.resolve(peer)).await };
-        let resolved = match catch_async(UserCode::Resolver, resolving).await {
-            Ok(Some(resolved)) => resolved,
-            Ok(None) => Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                format!("the resolver gave no answer within {} ms", started.elapsed().as_millis()),
-            )),
-            Err(panicked) => Err(panicked.into()),
-        };
-        match resolved {
+        match self.lookups.addresses(peer, deadline).await {
             Ok(addresses) if addresses.is_empty() => Err(ConnectError::NoAddress { peer: peer.clone() }),
             Ok(addresses) => Ok(interleave(addresses)),
             Err(source) => Err(ConnectError::Resolve { peer: peer.clone(), source }),
@@ -188,6 +186,10 @@ impl Default for TcpConnector {
 impl Connector for TcpConnector {
     fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
         Box::pin(async move { Ok(self.open(peer, options).await?) })
+    }
+
+    fn resolver(&self) -> Option<Arc<dyn Resolver>> {
+        Some(Arc::clone(&self.lookups) as _)
     }
 }
 

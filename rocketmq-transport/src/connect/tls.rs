@@ -22,6 +22,7 @@ use self::{
 };
 use super::{
     connector::{Connecting, Connector, DialOptions},
+    resolver::Resolver,
     until::until,
 };
 use crate::{
@@ -79,7 +80,7 @@ impl TlsConnector {
         let DialOptions { deadline, progress, .. } = options.clone();
         let name = match &self.server_name {
             Some(name) => name.clone(),
-            None => ServerName::try_from(peer.host().to_owned()).map_err(|error| {
+            None => ServerName::try_from(peer.server_name().to_owned()).map_err(|error| {
                 io::Error::new(io::ErrorKind::InvalidInput, format!("no server name for {peer}: {error}"))
             })?,
         };
@@ -100,5 +101,9 @@ impl TlsConnector {
 impl Connector for TlsConnector {
     fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
         Box::pin(self.open(peer, options))
+    }
+
+    fn resolver(&self) -> Option<Arc<dyn Resolver>> {
+        self.connector.resolver()
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     hash::{BuildHasherDefault, DefaultHasher, Hash, Hasher},
-    net::Ipv6Addr,
+    net::{Ipv6Addr, SocketAddr},
     str::FromStr,
     sync::Arc,
 };
@@ -28,23 +28,56 @@ use crate::error::excerpt::{Excerpt, needs_escape};
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
+    /// The address, followed by the name from which it was resolved, if any. One string for both keeps the
+    /// type small.
     text: Arc<str>,
     port: u16,
+    /// The length of the address in `text`.
+    address_len: u16,
     /// The hash of the text. It is computed once, because each call looks its peer up.
     hash: u64,
 }
 
 impl Peer {
-    fn new(text: Arc<str>, port: u16) -> Self {
+    fn new(address: &str, port: u16, name: &str) -> Self {
+        let address_len = u16::try_from(address.len()).expect("the length of a host is limited");
+        let text: Arc<str> = if name.is_empty() { address.into() } else { [address, name].concat().into() };
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
-        Self { text, port, hash: hasher.finish() }
+        Self { text, port, address_len, hash: hasher.finish() }
+    }
+
+    /// The peer at `address`, which is one of the addresses of this peer's host. It is dialled and displayed
+    /// as that address, and keeps the [`server_name`](Self::server_name). It is therefore not equal to the
+    /// peer that is made from the address alone.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let service: rocketmq_transport::Peer = "namesrv.example:9876".parse()?;
+    /// let pod = service.at("10.0.0.1:9876".parse()?);
+    /// assert_eq!((pod.as_str(), pod.server_name()), ("10.0.0.1:9876", "namesrv.example"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn at(&self, address: SocketAddr) -> Self {
+        Self::new(&address.to_string(), address.port(), self.server_name())
+    }
+
+    /// The name that the peer's TLS certificate must have: the host, or for a peer from [`at`](Self::at), the
+    /// host that was resolved.
+    #[must_use]
+    pub fn server_name(&self) -> &str {
+        match &self.text[usize::from(self.address_len)..] {
+            "" => self.host(),
+            name => name,
+        }
     }
 
     /// The host without brackets.
     #[must_use]
     pub fn host(&self) -> &str {
-        let host = self.text.rsplit_once(':').map_or("", |(host, _)| host);
+        let host = self.as_str().rsplit_once(':').map_or("", |(host, _)| host);
         host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
     }
 
@@ -57,7 +90,7 @@ impl Peer {
     /// The address as configured.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.text
+        &self.text[..usize::from(self.address_len)]
     }
 }
 
@@ -92,7 +125,7 @@ impl FromStr for Peer {
 
     fn from_str(text: &str) -> Result<Self, PeerError> {
         match parse_port(text) {
-            Ok(port) => Ok(Self::new(text.into(), port)),
+            Ok(port) => Ok(Self::new(text, port, "")),
             Err(reason) => Err(PeerError { text: Excerpt::name(text).into_cow().into(), reason }),
         }
     }
@@ -155,21 +188,21 @@ fn check_host(host: &str) -> Result<(), &'static str> {
     if host.chars().all(is_allowed) { Ok(()) } else { Err("the host contains an invalid character") }
 }
 
-impl From<std::net::SocketAddr> for Peer {
-    fn from(address: std::net::SocketAddr) -> Self {
-        Self::new(address.to_string().into(), address.port())
+impl From<SocketAddr> for Peer {
+    fn from(address: SocketAddr) -> Self {
+        Self::new(&address.to_string(), address.port(), "")
     }
 }
 
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        f.write_str(self.as_str())
     }
 }
 
 impl fmt::Debug for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        f.write_str(self.as_str())
     }
 }
 

@@ -1,4 +1,4 @@
-use std::{error::Error, sync::Mutex};
+use std::{error::Error, io, sync::Mutex};
 
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
