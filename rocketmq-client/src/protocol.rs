@@ -15,6 +15,7 @@ pub(crate) mod json;
 pub(crate) mod offsets;
 pub(crate) mod operation;
 pub(crate) mod produce;
+pub(crate) mod proxy;
 pub(crate) mod queue_map;
 pub(crate) mod route;
 #[cfg(any(test, feature = "embedded-broker"))]

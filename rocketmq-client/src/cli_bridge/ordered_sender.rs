@@ -256,7 +256,7 @@ impl Sending<'_> {
 
 /// A compressed version of `placed`, if that is a copy which a broker may have refused for its size.
 fn smaller_copy(placed: &PlacedMessage, end: &BatchEnd) -> Option<PlacedMessage> {
-    let kind = end.result.as_ref().err()?.kind();
+    let kind = end.result.as_ref().err().filter(|error| error.is_permanent())?.kind();
     let is_refused =
         end.keys.len() == 1 && matches!(kind, SendErrorKind::Answer { code: code::MESSAGE_ILLEGAL, .. });
     (placed.is_copy && is_refused).then(|| placed.compressed(CompressionFormat::Zlib))?

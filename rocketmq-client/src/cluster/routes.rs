@@ -4,7 +4,7 @@
 //! ([`PublishRoute`]).
 //!
 //! [`Routes`] reads the cache in `cache`, waits for a lookup in `find` and `whole`, and renews a route in
-//! `refresh`.
+//! `refresh`. `proxy` decides from the cache which peers are proxies.
 
 mod absences;
 mod cache;
@@ -15,6 +15,7 @@ mod key_layout;
 mod lookup;
 mod moved_keys;
 mod name_servers;
+mod proxy;
 mod publish;
 mod queue_numbers;
 mod refresh;

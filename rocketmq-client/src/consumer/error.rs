@@ -11,7 +11,10 @@ use crate::{
     message::queue::MessageQueue,
     observe::ErrorType,
     offsets::OffsetError,
-    protocol::status::{GROUP_IS_OFF, POP_IS_OFF, is_rejection},
+    protocol::{
+        proxy::has_lost_user,
+        status::{GROUP_IS_OFF, POP_IS_OFF, is_rejection},
+    },
 };
 
 /// An error that keeps a consumer from receiving messages. Its `Display` output includes the causes, so
@@ -167,6 +170,16 @@ impl ReceiveError {
         } else {
             Self::Unavailable { broker: Arc::clone(broker), error }
         }
+    }
+
+    /// Whether a proxy no longer knows the user, as happens while all its brokers are down.
+    pub(super) fn is_lost_user(&self) -> bool {
+        let (Self::Unavailable { error, .. } | Self::Position { error: OffsetError::Operation(error), .. }) =
+            self
+        else {
+            return false;
+        };
+        matches!(error, OperationError::Answer { remark, .. } if has_lost_user(remark))
     }
 
     /// Whether one broker refuses the consumer, while others may serve it.

@@ -297,6 +297,31 @@ pub const CAUSES: &[Cause] = &[
                  master, or set `slaveReadEnable=true`.",
         command: CLUSTER,
     },
+    // The next two must precede the other causes with the statuses 13 and 14.
+    Cause {
+        id: "proxy-without-master",
+        party: Broker,
+        codes: &["RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[Text(&["the proxy knows no master"])],
+        text: "A broker behind the proxy has only replicas.",
+        candidates: &[],
+        remedy: "Start the master, or check the master election. The client resumes by itself.",
+        command: ROUTE,
+    },
+    Cause {
+        id: "proxy-without-metadata",
+        party: AnyOf(&[Broker, Application]),
+        codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
+        signs: &[Text(&["the proxy knows no type", "the proxy has lost the"])],
+        text: "The proxy lacks the topic's type, the user or a permission, which it loads from the brokers.",
+        candidates: &[
+            "the brokers are down, or have returned within the last minute",
+            "the topic has no message type, or the user or the permission was deleted",
+        ],
+        remedy: "Start the brokers. If they are running, give the topic a message type, or restore the user \
+                 and its permissions.",
+        command: DOCTOR,
+    },
     Cause {
         id: "store-unavailable",
         party: Broker,
@@ -484,7 +509,7 @@ pub const CAUSES: &[Cause] = &[
     Cause {
         id: "dns",
         party: AnyOf(&[Network, Application, Broker]),
-        codes: &["RMQ-T01", "RMQ-T02", "RMQ-T06", "RMQ-T07", "RMQ-C05"],
+        codes: &["RMQ-T01", "RMQ-T02", "RMQ-T06", "RMQ-T07", "RMQ-C02", "RMQ-C05"],
         signs: &[Text(&["could not be resolved", "has no address", "is being resolved"])],
         text: "The host name could not be resolved.",
         candidates: &[],

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 
 use super::{
     policy::{
+        denials::ProxyDenials,
         queue_selector::{KeyRouting, QueueSelector},
         retry::{Duplicates, RetryPauses, WhenUnreachable},
     },
@@ -444,6 +445,7 @@ impl ProducerBuilder {
             compressor: self.compression.map(Compressor::new),
             response_time: ResponseTime::default(),
             permits,
+            denials: ProxyDenials::default(),
             settings,
             before_send: self.before_send,
             metrics: ProducerMetrics::new(),

@@ -1,6 +1,7 @@
 //! A send's decisions, free of I/O: which queue to use, when to hedge, and whether to retry.
 
 pub(super) mod budget;
+pub(super) mod denials;
 pub(super) mod division;
 pub(super) mod load_shedding;
 pub(super) mod options;

@@ -18,6 +18,7 @@ use self::{
     batcher::Batcher, compressor::Compressor, keyless::KeylessTopics, permits::SendPermits, turns::Turns,
 };
 use super::policy::{
+    denials::ProxyDenials,
     queue_selector::KeyRouting,
     retry::{Duplicates, RetryPauses, WhenUnreachable},
 };
@@ -54,6 +55,7 @@ pub(crate) struct ProducerState {
     pub(super) permits: Option<SendPermits>,
     /// Decides when a send gives way while it waits for a permit or a processor.
     pub(super) response_time: ResponseTime,
+    pub(super) denials: ProxyDenials,
     /// The topics whose routes are looked up by [`Producer::start`](crate::Producer::start).
     pub(super) topics: Vec<Arc<str>>,
     /// Whether the client belongs to this producer alone, and shuts down with it.

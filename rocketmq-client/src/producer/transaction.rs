@@ -248,8 +248,7 @@ impl Transaction {
     }
 
     fn is_proxied(&self) -> bool {
-        let route = self.producer.client.routes.cached_whole(self.receipt.queue().topic());
-        route.is_some_and(|route| route.is_from_proxy)
+        self.producer.client.routes.is_proxied(self.receipt.queue().topic())
     }
 
     fn request(&self, decision: i32) -> EndTransaction<'_> {

@@ -9,11 +9,10 @@ use rocketmq_transport::{
 };
 use tokio::time::Instant;
 
-use super::code;
+use super::{code, proxy};
 use crate::{
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
-    message::properties::TRACE_ON,
     runtime::futures::{BoxFuture, boxed},
 };
 
@@ -61,7 +60,19 @@ impl From<ErrorStatus> for OperationError {
 
 /// Reads the response to an operation.
 pub(crate) fn read<O: Operation>(response: &Command) -> Result<O::Response, ErrorStatus> {
-    O::decode_response(response).ok_or_else(|| error_status(response))
+    O::decode_response(response).ok_or_else(|| status_of(O::CODE, response))
+}
+
+/// The status of the failed `response` to `request`, with the proxy's reports of outages translated.
+#[cold]
+fn status_of(request: Code, response: &Command) -> ErrorStatus {
+    let status = error_status(response);
+    if proxy::is_from_proxy(response)
+        && let Some((code, remark)) = proxy::status(request, status.code, &status.remark)
+    {
+        return ErrorStatus { code, remark };
+    }
+    status
 }
 
 /// Sends a request to `peer` and reads the response. If the peer is going away, the request is sent once more
@@ -113,12 +124,6 @@ pub(crate) fn probe_request() -> Request<'static> {
         br#"{"clientID":"version@noshare","consumerDataSet":[],"heartbeatFingerprint":0,"producerDataSet":[],"withoutSub":false}"#,
     );
     Request { code: code::HEART_BEAT, header: &(), body }
-}
-
-/// Whether `response` comes from Apache's proxy. The proxy adds `TRACE_ON` to every response, while brokers
-/// only add it to send responses.
-pub(crate) fn is_from_proxy(response: &Command) -> bool {
-    response.field(TRACE_ON).is_some()
 }
 
 /// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late`

@@ -9,6 +9,7 @@ use super::{
     code,
     json::{JsonBody, null_as_default},
     operation::{DecodeHeader, Operation},
+    proxy::is_from_proxy,
     static_topic::QueueMappings,
 };
 
@@ -39,8 +40,7 @@ impl Operation for RouteRequest<'_> {
 
     fn decode_response(response: &Command) -> Option<Self::Response> {
         (response.code() == Code::SUCCESS).then(|| {
-            // The proxy adds this field to each of its responses (`AbstractRemotingActivity`).
-            let is_from_proxy = response.field("TRACE_ON").is_some();
+            let is_from_proxy = is_from_proxy(response);
             TopicRoute::parse(response.body()).map(|route| TopicRoute { is_from_proxy, ..route })
         })
     }

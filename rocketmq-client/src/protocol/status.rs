@@ -3,7 +3,7 @@
 
 use rocketmq_transport::{Certainty, Code};
 
-use super::code;
+use super::{code, proxy};
 use crate::error::operation::OperationError;
 
 /// The meaning of a status other than success.
@@ -28,7 +28,7 @@ impl StatusClass {
         if code == Code::SYSTEM_ERROR && is_access_refusal(remark) {
             return Self::Rejected;
         }
-        if is_not_forwarded(code, remark) {
+        if is_not_forwarded(code, remark) || proxy::lacks_topic_type(code, remark) {
             return Self::Unavailable;
         }
         CLASSES
@@ -83,6 +83,12 @@ pub(crate) fn is_denial(code: Code, remark: &str) -> bool {
 pub(crate) fn is_about_message(code: Code, remark: &str) -> bool {
     code == code::MESSAGE_ILLEGAL
         && [BODY_LIMIT, "timer message illegal"].iter().any(|text| remark.contains(text))
+}
+
+/// Whether a broker itself says that it does not have the topic (`AbstractSendMessageProcessor`). A proxy
+/// has the same status, with another remark, for a broker that is down.
+pub(crate) fn is_topic_missing(code: Code, remark: &str) -> bool {
+    code == code::TOPIC_NOT_EXIST && remark.contains("not exist, apply first")
 }
 
 /// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
 use crate::support::{
-    network::{Network, POP, PULL, ROUTE, Reply, Scripted, TWO_BROKERS, answer},
+    network::{Network, POP, PULL, Reply, Scripted, TWO_BROKERS, answer},
     records::Popped,
     scripted_pops::no_message,
     scripted_pulls::pull,
@@ -275,7 +275,8 @@ async fn a_proxy_without_a_text_for_its_exception_is_known_by_its_routes() {
     let network = two_empty_brokers();
     failing(&network, "a:1", answer(1, ""), 60);
     assert_eq!(MODES[0](&network.client()).receive(10).await, None, "a broker");
-    network.peer("a:1", |request, _| if request.code().0 == ROUTE { FOUND } else { answer(1, "") });
+    network.always("ns:1", Reply::ProxyRoute(TWO_BROKERS));
+    network.always("a:1", answer(1, ""));
     let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     assert!(matches!(timeout(SECOND, consumer.receive()).await, Ok(Err(ReceiveError::Proxy { .. }))));
 }

@@ -153,6 +153,7 @@ async fn a_sharding_key_works_with_both_types_of_topic_also_if_the_type_changes(
 async fn a_one_way_message_with_a_sharding_key_is_not_refused_unnoticed() {
     let network = Network::default();
     let (_, state) = proxy(&network);
+    network.always("ns:1", Reply::ProxyRoute(ROUTE));
     let producer = network.producer().build().unwrap();
     producer.send_oneway(keyed()).await.unwrap();
     sleep(MS).await;

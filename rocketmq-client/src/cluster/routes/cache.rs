@@ -244,32 +244,6 @@ impl Routes {
         brokers
     }
 
-    /// The addresses that several brokers share.
-    pub(crate) fn proxies(&self) -> BTreeSet<Peer> {
-        let topics = self.topics();
-        let brokers =
-            topics.values().filter_map(|cached| cached.publish.as_ref()).flat_map(|route| route.brokers());
-        let mut names = BTreeMap::new();
-        let shared =
-            brokers.filter(|broker| *names.entry(&broker.master).or_insert(broker.name()) != broker.name());
-        shared.map(|broker| broker.master.clone()).collect()
-    }
-
-    /// Whether `peer` is known to be a proxy, because several brokers or a name server share the address.
-    pub(crate) fn is_proxy(&self, peer: &Peer) -> bool {
-        self.name_servers().current().all().contains(peer) || self.proxies().contains(peer)
-    }
-
-    /// A queue of `broker`, if it shares its address with another broker.
-    pub(crate) fn proxied_queue(&self, broker: &BrokerAddress) -> Option<MessageQueue> {
-        let topics = self.topics();
-        let routes = topics.values().filter_map(|cached| cached.publish.as_ref());
-        let mut at_peer =
-            routes.flat_map(|route| route.brokers()).filter(|known| known.master == broker.peer);
-        let own = at_peer.clone().find(|known| *known.name() == broker.name)?;
-        at_peer.any(|known| *known.name() != broker.name).then(|| own.queue(own.queue_at(0)))
-    }
-
     /// Waits until a route may have a new broker. Only one task may wait at a time. Returns immediately if a
     /// change happened before the call.
     pub(crate) async fn changed(&self) {

@@ -378,7 +378,7 @@ impl Queue {
 
     /// Whether the queue's requests go through Apache's proxy.
     pub(super) fn is_proxied(&self) -> bool {
-        self.fetcher.client.routes.cached_whole(self.name.topic()).is_some_and(|route| route.is_from_proxy)
+        self.fetcher.client.routes.is_proxied(self.name.topic())
     }
 
     /// Builds a pull for the first message from `offset` on that matches `filter`. It is not a long poll.

@@ -130,7 +130,7 @@ impl Poller {
         poll.monitor.positioned();
         match self.pop(poll, start, credit).await {
             Ok(popped) => Ok(popped),
-            Err(error) => Err(pop_error(&self.settler, poll.monitor, poll.peer, error).await),
+            Err(error) => Err(pop_error(&self.settler, poll.monitor, poll.peer, error)),
         }
     }
 

@@ -1,45 +1,29 @@
-//! Recognising Apache's proxy, which does not serve POP.
+//! The error for Apache's proxy, which does not serve POP.
 
-use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
 
 use super::settle::Settler;
 use crate::{
-    cluster::requests::optional::optional_call,
     consumer::{error::ReceiveError, status::monitor::SourceMonitor},
     error::operation::OperationError,
-    protocol::{operation, route::RouteRequest},
-    runtime::futures::{BoxFuture, boxed},
+    protocol::status::StatusClass,
 };
 
 /// The error of a failed POP request to `peer`.
 ///
 /// The proxy parses the request as a pull, and responds with the message of the resulting exception. Before
-/// Java 15 that message is empty. In that case a route request identifies the proxy, because brokers do not
-/// serve routes.
-pub(super) fn pop_error<'a>(
-    settler: &'a Settler,
-    source: &'a SourceMonitor,
-    peer: &'a Peer,
+/// Java 15 that message is empty, so the remark cannot identify the proxy.
+pub(super) fn pop_error(
+    settler: &Settler,
+    source: &SourceMonitor,
+    peer: &Peer,
     error: OperationError,
-) -> BoxFuture<'a, ReceiveError> {
-    boxed(async move {
-        let is_proxy = match &error {
-            OperationError::Answer { code: Code::SYSTEM_ERROR, remark } if remark.is_empty() => {
-                let request = RouteRequest { topic: settler.routes.namespace().qualify(&settler.topic) };
-                let route =
-                    operation::call(&settler.transport, peer, &request, Bytes::new(), optional_call());
-                matches!(route.await, Ok(Ok(_)))
-            }
-            OperationError::Answer { code: Code::SYSTEM_ERROR, remark } => {
-                remark.contains("PullMessageRequestHeader")
-            }
-            _ => false,
-        };
-        if is_proxy {
-            ReceiveError::Proxy { peer: peer.clone() }
-        } else {
-            ReceiveError::at(&source.broker, error)
-        }
-    })
+) -> ReceiveError {
+    let is_exception = matches!(&error, OperationError::Answer { code: Code::SYSTEM_ERROR, remark }
+        if StatusClass::of(Code::SYSTEM_ERROR, remark) == StatusClass::Unknown);
+    if is_exception && settler.routes.is_proxied(&settler.topic) {
+        ReceiveError::Proxy { peer: peer.clone() }
+    } else {
+        ReceiveError::at(&source.broker, error)
+    }
 }

@@ -135,7 +135,7 @@ impl BrokerStarts {
             let version = operation::server_version(&self.settler.transport, peer, until_silence()).await;
             let version = version.map_err(OperationError::from);
             if let Err(error) = version.and_then(|version| Ok(version.require(self.order.feature())?)) {
-                return Err(pop_error(&self.settler, source, peer, error).await);
+                return Err(pop_error(&self.settler, source, peer, error));
             }
             let position = {
                 let mut positions = self.positions.lock();
@@ -287,7 +287,7 @@ impl BrokerStarts {
         };
         match result {
             Ok(_) => Ok(()),
-            Err(error) => Err(pop_error(&self.settler, source, peer, error).await),
+            Err(error) => Err(pop_error(&self.settler, source, peer, error)),
         }
     }
 }

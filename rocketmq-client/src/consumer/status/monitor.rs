@@ -522,6 +522,10 @@ impl SourceMonitor {
         let mut after = if error.is_permanent() { AfterFailure::Stop } else { AfterFailure::Continue };
         let is_refusal = error.is_refusal();
         self.monitor.consumer.state.send_modify(|state| {
+            if error.is_lost_user() {
+                // A proxy can deny permissions at both ends of such an outage. Those are two short refusals.
+                state.refused_since = None;
+            }
             if let Some(source) = state.sources.get_mut(&self.id) {
                 source.error = Some(error);
                 source.is_idle = false;

@@ -30,6 +30,7 @@ use crate::{
         json::JsonBody,
         operation::{self, Operation, exchange},
         produce::announce_transactions::AnnounceTransactions,
+        proxy::is_from_proxy,
     },
     runtime::futures::{BoxFuture, boxed, join_all},
 };
@@ -93,7 +94,7 @@ impl Registrar {
                     Err(status) if is_empty && status.remark.contains(NOTHING_TO_AUTHORIZE) => {}
                     read => read?,
                 }
-                if operation::is_from_proxy(&completed.response) {
+                if is_from_proxy(&completed.response) {
                     self.announce_transactions(broker, desired).await;
                 }
                 Ok(completed.generation)

@@ -119,7 +119,8 @@ impl SendError {
 
     /// Why the send failed: the failure of the last attempt, or what prevented the first one. If a broker
     /// denied access or stored the message without the required durability, and the last broker then did not
-    /// respond, it is that earlier failure.
+    /// respond, it is that earlier failure. If the broker and the name servers both lack the topic, it is
+    /// [`SendErrorKind::Route`].
     #[must_use]
     pub fn kind(&self) -> &SendErrorKind {
         &self.0.kind
@@ -130,6 +131,10 @@ impl SendError {
     /// exist, a feature that the broker lacks, and a producer that was shut down.
     ///
     /// Outages, overload, timeouts and a [paused key](SendErrorKind::KeyPaused) are not permanent.
+    ///
+    /// Name servers know only the topics of running brokers. At a client's first send to a topic, an outage
+    /// of all the topic's brokers therefore looks like a missing topic, and is reported as permanent. After
+    /// that, a topic counts as missing only if its broker says so too.
     ///
     /// **This is no reason to drop the message**, because a wrong secret fails every message in this way. See
     /// [`is_caused_by_message`](Self::is_caused_by_message).

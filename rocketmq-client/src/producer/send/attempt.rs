@@ -107,7 +107,8 @@ impl<'s> OpenAttempt<'s> {
                 // A proxy may refuse a sharding key, which would go unnoticed without a response. Such
                 // one-way messages are sent as ordinary requests.
                 if spec.kind == MessageKind::Oneway
-                    && (spec.message.sharding_key().is_none() || !routing.seems_proxied())
+                    && (spec.message.sharding_key().is_none()
+                        || !spec.producer.client.routes.is_proxied(spec.message.topic()))
                 {
                     let mut options = self.call_options(spec, history, admission);
                     options.write_within = self.patience;

@@ -14,7 +14,10 @@ use crate::{
         outcome::error_kind::{self, AttemptFailure, SendErrorKind},
         policy::retry::Decision,
     },
-    protocol::produce::send::{ExtraFields, SendResponse, SendStatus},
+    protocol::{
+        produce::send::{ExtraFields, SendResponse, SendStatus},
+        proxy::is_from_proxy,
+    },
 };
 
 /// A request that has completed or failed.
@@ -52,6 +55,13 @@ impl Exchange {
             Err(error) => return Self::failed(error),
         };
         let mut outcome = error_kind::read(&response);
+        match &mut outcome {
+            Ok(_) => spec.producer.denials.record_stored(spec.message.topic()),
+            Err(failure) if is_from_proxy(&response) => {
+                spec.producer.denials.review(spec.message.shared_topic(), &mut failure.kind, Instant::now());
+            }
+            Err(_) => {}
+        }
         if (spec.producer.client.trace.is_some() || spec.message.delay_property().is_some())
             && let Ok((_, stored)) = &mut outcome
         {

@@ -23,7 +23,7 @@ use crate::{
         },
         policy::retry::is_busy,
     },
-    protocol::produce::send::SendStatus,
+    protocol::{produce::send::SendStatus, proxy},
     runtime::time::until,
 };
 
@@ -179,6 +179,11 @@ impl<'s> BrokerWait<'s> {
                 let spent = |stage| spent_since(before, &exchange.clock, stage);
                 let in_client = spent(Stage::Admission) + spent(Stage::Signing);
                 Evidence::of(error, (now - self.began).saturating_sub(in_client))?
+            }
+            Err(AttemptFailure { kind: SendErrorKind::Answer { remark, .. }, .. })
+                if proxy::is_from_cache(remark) =>
+            {
+                return None;
             }
             Err(AttemptFailure { kind: SendErrorKind::Answer { code, remark }, certainty, .. }) => {
                 // The other statuses concern the topic or the message.

@@ -13,7 +13,7 @@ use super::{
     spec::{MessageKind, SendSpec},
 };
 use crate::{
-    cluster::routes::LookupError,
+    cluster::routes::{LookupError, RouteError, RouteErrorKind},
     error::operation::PeerFailure,
     message::{MessageError, queue::MessageQueue},
     producer::outcome::{
@@ -23,6 +23,7 @@ use crate::{
         location::MessageLocation,
         receipt::{ReceiptDetails, SendReceipt},
     },
+    protocol::status::is_topic_missing,
 };
 
 /// A send's finished attempts and its time per stage. Hedged attempts do not count time twice: each advances
@@ -189,7 +190,7 @@ impl History {
         let failures = self.attempts().iter().filter_map(Attempt::transport_error);
         let announced = failures.rev().find_map(|error| addresses.announced(error));
         SendError::new(SendReport {
-            kind,
+            kind: missing_topic(spec, &kind).map_or(kind, SendErrorKind::Route),
             request: spec.code(),
             topic: spec.message.shared_topic().clone(),
             message_id: spec.message_id,
@@ -204,6 +205,19 @@ impl History {
             message: None,
         })
     }
+}
+
+/// The error for a deleted topic, if the send has failed with `kind` because of that.
+///
+/// A name server also lacks a topic whose brokers are down, and a broker also lacks one that has moved. Only
+/// both together show that the topic is gone.
+fn missing_topic(spec: &SendSpec<'_>, kind: &SendErrorKind) -> Option<RouteError> {
+    let SendErrorKind::Answer { code, remark } = kind else { return None };
+    if !is_topic_missing(*code, remark) {
+        return None;
+    }
+    let failure = spec.producer.client.routes.lookup_failure(spec.message.shared_topic());
+    failure.filter(|error| error.kind() == RouteErrorKind::TopicNotFound)
 }
 
 /// Fails the send of an invalid message, and logs it.

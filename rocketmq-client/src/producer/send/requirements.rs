@@ -36,8 +36,7 @@ fn needs_proxy_for_replies(spec: &SendSpec<'_>) -> bool {
 }
 
 fn is_proxied(spec: &SendSpec<'_>) -> bool {
-    let route = spec.producer.client.routes.cached_whole(spec.message.shared_topic());
-    route.is_some_and(|route| route.is_from_proxy)
+    spec.producer.client.routes.is_proxied(spec.message.topic())
 }
 
 fn has_newer_codec(payload: &Payload) -> bool {

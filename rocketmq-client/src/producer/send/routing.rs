@@ -266,16 +266,6 @@ impl<'s> Routing<'s> {
         }
     }
 
-    /// Guesses whether the route leads to a proxy: brokers share an address, or use a name server's port. A
-    /// proxy is also the name server, perhaps under another host name.
-    #[cold]
-    pub(super) fn seems_proxied(&self) -> bool {
-        let name_servers = self.spec.producer.client.routes.name_servers().current();
-        let master = &self.route.brokers()[0].master;
-        self.route.brokers()[1..].iter().any(|other| other.master == *master)
-            || name_servers.all().iter().any(|server| server.port() == master.port())
-    }
-
     /// Marks the route as possibly outdated, and requests a background refresh.
     pub(super) fn mark_suspect(&mut self) {
         self.is_suspect = true;

@@ -6,7 +6,8 @@ use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use crate::protocol::{
     code,
-    operation::{DecodeHeader, Operation, is_from_proxy},
+    operation::{DecodeHeader, Operation},
+    proxy::is_from_proxy,
 };
 
 /// The header of the request (`EndTransactionRequestHeader`).

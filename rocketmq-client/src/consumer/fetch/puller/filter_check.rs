@@ -1,7 +1,6 @@
 //! Verifies for the puller that a broker can parse an SQL filter. In a pull, a broker silently ignores an
 //! invalid filter and returns every message.
 
-use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
 
 use crate::{
@@ -17,7 +16,6 @@ use crate::{
         heartbeat::SubscriptionData,
         json::JsonBody,
         operation,
-        route::RouteRequest,
     },
 };
 
@@ -50,7 +48,7 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
     let request = CheckFilter {
         client_id: client.registration.client_id().to_owned(),
         group: namespace.qualify(&settings.group).into_owned(),
-        subscription_data: SubscriptionData::new(topic.to_string(), expression_type, &expression),
+        subscription_data: SubscriptionData::new(topic.into_owned(), expression_type, &expression),
     };
     match operation::call(&client.transport, peer, &request, request.to_json(), options).await {
         Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
@@ -58,12 +56,8 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
         }
         checked => checked?,
     }
-    // The proxy accepts every filter. Unlike a broker it also serves routes, which tells the two apart.
-    match operation::call(&client.transport, peer, &RouteRequest { topic }, Bytes::new(), options).await {
-        Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(FilterState::Valid),
-        Ok(_) | Err(OperationError::Answer { .. }) => Ok(FilterState::Unproven),
-        Err(error) => Err(error),
-    }
+    // The proxy accepts every filter.
+    Ok(if client.routes.is_proxy(peer) { FilterState::Unproven } else { FilterState::Valid })
 }
 
 /// Resends a pull that returned messages, with the filter changed to match nothing. If messages still come

@@ -49,8 +49,8 @@ pub(super) struct MonitorState {
     pub(super) sources: BTreeMap<u64, SourceState>,
     /// Whether a broker has ever accepted the consumer's requests, so that its settings were right once.
     pub(super) was_served: bool,
-    /// When all brokers were first found to refuse the consumer. Only a response clears it, so the time runs
-    /// on while sources fail in other ways, are idle, or are added.
+    /// When all brokers were first found to refuse the consumer. Only a response clears it, or a proxy that
+    /// has lost the user. The time runs on while sources fail in other ways, are idle, or are added.
     pub(super) refused_since: Option<Instant>,
 }
 
