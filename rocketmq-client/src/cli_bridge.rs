@@ -17,6 +17,8 @@ pub mod wrap;
 pub use std::sync::MutexGuard;
 use std::time::Duration;
 
+use rocketmq_transport::PeerError;
+
 pub use self::{
     groups::{has_group, list_groups, overwrite_offsets, queue_reset},
     ordered_sender::OrderedSender,
@@ -27,6 +29,7 @@ pub use self::{
 use crate::{
     admin::{Admin, AdminError, BrokerOutcome, FoundMessages},
     client::Client,
+    cluster::name_servers::list,
     compatibility::Feature,
     observe::command,
     offsets::Offsets,
@@ -37,6 +40,15 @@ use crate::{
 
 /// The remark with which a broker refuses to let another group pull a retry topic.
 pub const FOREIGN_RETRY_TOPIC: &str = pull::FOREIGN_RETRY_TOPIC;
+
+/// The entries of a `list` of name servers, each as `host:port` or `dns://host:port`.
+///
+/// # Errors
+///
+/// The first invalid entry.
+pub fn name_server_entries(list: &str) -> Result<Vec<String>, PeerError> {
+    Ok(list::parse(list)?.iter().map(ToString::to_string).collect())
+}
 
 /// The library's mutex, which ignores poisoning.
 #[derive(Debug)]

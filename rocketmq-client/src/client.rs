@@ -169,7 +169,13 @@ impl ClientBuilder {
     ///
     /// Name servers are queried in this order until one responds. An address may start with `http://`, as
     /// shown in the consoles of hosted services. The prefix does not change the protocol.
-    /// [`build`](Self::build) rejects other schemes.
+    /// [`build`](Self::build) rejects other schemes, except for `dns://`.
+    ///
+    /// `dns://namesrv.rocketmq:9876` stands for a name server at each address of that name, such as the pods
+    /// of a headless service. The client looks the name up on first use, then every 30 s, and whenever none
+    /// of its servers responds. The previous addresses stay in use until a lookup succeeds. TLS checks the
+    /// name, and not the address. `build` fails if the [`connector`](Self::connector) has no
+    /// [resolver](Connector::resolver), as with SOCKS5. Without the prefix, a name is one server.
     pub fn namesrv(mut self, list: &str) -> Self {
         self.0.parse_name_servers(list);
         self
@@ -192,12 +198,12 @@ impl ClientBuilder {
     }
 
     /// Sets a URL from which to fetch the name server list. The response uses the format of
-    /// [`namesrv`](Self::namesrv), or lists one address per line.
+    /// [`namesrv`](Self::namesrv), or lists one address per line. It cannot contain `dns://` names.
     ///
     /// The client fetches the list on first use, then every two minutes, and whenever no name server
-    /// responds. A fetch times out after 3 s, and counts against the timeout of any send that waits for it.
-    /// The previous list stays in use until a fetch succeeds. If a name server leaves the list, its in-flight
-    /// requests still complete.
+    /// responds. A fetch times out 3 s after the URL's host has been resolved, and counts against the timeout
+    /// of any send that waits for it. The previous list stays in use until a fetch succeeds. If a name server
+    /// leaves the list, its in-flight requests still complete.
     ///
     /// The URL must start with `http://`. HTTPS and redirects are not supported. The
     /// [`connector`](Self::connector) opens the connection, so it can go through a proxy, but it is never

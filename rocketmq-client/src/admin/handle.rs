@@ -1,6 +1,6 @@
 //! The `Admin` handle, topic and route listings, and the name server requests that all admin calls share.
 
-use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc, time::Duration};
+use std::{borrow::Cow, cmp::Reverse, fmt, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
@@ -30,7 +30,7 @@ use crate::{
         operation::{self, Operation},
         route::RouteRequest,
     },
-    runtime::time::until,
+    runtime::{futures::join_all, time::until},
 };
 
 /// A handle for inspecting brokers, managing topics and consumer groups, and finding messages. Cheap to
@@ -227,26 +227,26 @@ impl Admin {
         }
     }
 
-    /// The name servers. A list from a URL is fetched, and the last one is used if that fails.
+    /// The name servers. A URL or a `dns://` name is fetched, and its last list is used if that fails.
     pub(super) async fn name_servers(
         &self,
         deadline: RequestDeadline,
     ) -> Result<Arc<NameServerPeers>, Vec<PeerFailure>> {
         let list = self.client.routes.name_servers();
-        let Some(server) = list.server() else { return Ok(list.current()) };
         let began = Instant::now();
-        let fetched = until(deadline.at(), list.fetch()).await;
-        let error = match fetched {
-            Some(Ok(peers)) => return Ok(peers),
-            Some(Err(error)) => error,
-            None => OperationError::Silent { elapsed: began.elapsed() },
-        };
-        let last = list.current();
-        if last.all().is_empty() {
-            Err(vec![PeerFailure::name_server(server.clone(), error)])
-        } else {
-            Ok(last)
-        }
+        let fetches = list.sources().map(|source| async move {
+            let mut fetch = pin!(source.fetch());
+            let mut fetched = until(deadline.capped(deadline.remaining(began) / 2).at(), &mut fetch).await;
+            // If other name servers are known, they get the second half of the time.
+            if fetched.is_none() && list.current().all().is_empty() {
+                fetched = until(deadline.at(), fetch).await;
+            }
+            let error = fetched.unwrap_or_else(|| Err(source.unanswered(began.elapsed()))).err()?;
+            Some(PeerFailure::name_server(source.source().peer().clone(), error))
+        });
+        let failures = join_all(fetches).await;
+        let servers = list.current();
+        if servers.all().is_empty() { Err(failures.into_iter().flatten().collect()) } else { Ok(servers) }
     }
 
     /// The name of `topic` as brokers know it.

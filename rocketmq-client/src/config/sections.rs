@@ -1,7 +1,7 @@
 //! The sections of a configuration file, one for each builder. Each key is applied by the builder's public
 //! setter.
 
-use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
 #[cfg(feature = "tls-no-provider")]
 use rocketmq_transport::TlsConfig;
@@ -9,6 +9,8 @@ use rocketmq_transport::{AclSigner, HeaderEncoding, Limit, TransportConfig};
 use serde::Deserialize;
 
 use super::values;
+#[cfg(feature = "http-discovery")]
+use crate::cluster::name_servers::list::ListUrl;
 use crate::{
     client::ClientBuilder,
     consumer::{
@@ -25,7 +27,7 @@ use crate::{
 /// The [module documentation](crate::config) describes the keys and their values.
 ///
 /// Requires the `serde` feature.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ClientConfig {
@@ -77,6 +79,31 @@ pub struct ClientConfig {
     /// A table that replaces the builder's whole `TransportConfig`. See [`ClientBuilder::transport`].
     #[serde(deserialize_with = "values::transport")]
     pub transport: Option<TransportConfig>,
+}
+
+/// Shows only the host of `namesrv_url`, because its other parts may hold a token.
+impl fmt::Debug for ClientConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("ClientConfig");
+        fields.field("namesrv", &self.namesrv);
+        #[cfg(feature = "http-discovery")]
+        fields.field("namesrv_url", &self.namesrv_url.as_deref().map(ListUrl::redacted));
+        fields
+            .field("address_map", &self.address_map)
+            .field("namespace", &self.namespace)
+            .field("namespace_v2", &self.namespace_v2)
+            .field("instance_name", &self.instance_name)
+            .field("header_encoding", &self.header_encoding)
+            .field("credentials", &self.credentials);
+        #[cfg(feature = "tls-no-provider")]
+        fields.field("tls", &self.tls);
+        fields
+            .field("trace_topic", &self.trace_topic)
+            .field("key_hold", &self.key_hold)
+            .field("max_reads_per_broker", &self.max_reads_per_broker)
+            .field("transport", &self.transport)
+            .finish()
+    }
 }
 
 impl ClientBuilder {

@@ -2,20 +2,20 @@
 
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
-#[cfg(any(feature = "http-discovery", feature = "tls-no-provider"))]
-use rocketmq_transport::TcpConnector;
-use rocketmq_transport::{Connector, FailureLog, HeaderEncoding, Peer, Signer, Transport, TransportConfig};
+use rocketmq_transport::{
+    Connector, FailureLog, HeaderEncoding, Peer, Signer, TcpConnector, Transport, TransportConfig,
+};
 #[cfg(feature = "tls-no-provider")]
 use rocketmq_transport::{TlsConfig, TlsConnector};
 use tokio::runtime::Handle;
 
 use super::{inbound::BrokerRequests, namespace_fields::NamespaceFields};
 #[cfg(feature = "http-discovery")]
-use crate::cluster::name_servers::list::{FetchedList, ListUrl};
+use crate::cluster::name_servers::list::ListUrl;
 use crate::{
     address::{AddressMapError, AddressTranslation, identity::Identity},
     cluster::{
-        name_servers::list::{self, NameServerList, NameServerPeers},
+        name_servers::list::{self, ListSource, NameServerAddress, NameServerList},
         routes::DEFAULT_KEY_HOLD,
     },
     error::build::BuildError,
@@ -50,7 +50,7 @@ pub(crate) struct ClientSettings {
 /// Where the addresses of the name servers are from.
 #[derive(Clone, Debug)]
 pub(crate) enum NameServerSource {
-    Peers(Vec<Peer>),
+    Peers(Vec<NameServerAddress>),
     #[cfg(feature = "http-discovery")]
     Url(ListUrl),
 }
@@ -81,7 +81,8 @@ impl Default for ClientSettings {
 impl ClientSettings {
     /// Sets the name servers.
     pub(crate) fn set_name_servers(&mut self, peers: impl IntoIterator<Item = Peer>) {
-        self.name_servers = Ok(NameServerSource::Peers(peers.into_iter().collect()));
+        self.name_servers =
+            Ok(NameServerSource::Peers(peers.into_iter().map(NameServerAddress::One).collect()));
     }
 
     /// Sets the name servers from a list of addresses, separated by semicolons or commas.
@@ -101,18 +102,36 @@ impl ClientSettings {
         self.name_servers = url.parse().map(NameServerSource::Url);
     }
 
-    /// The name servers. A fixed list has at least one.
+    /// The name servers. There is at least one address or source.
     pub(super) fn checked_name_servers(&self) -> Result<NameServerList, BuildError> {
         match self.name_servers.clone()? {
             NameServerSource::Peers(peers) if peers.is_empty() => Err(BuildError::NoNameServer),
-            NameServerSource::Peers(peers) => {
-                Ok(NameServerList::Fixed(Arc::new(NameServerPeers::new(peers))))
+            NameServerSource::Peers(addresses) => {
+                let mut fixed = Vec::new();
+                let mut sources = Vec::new();
+                for address in addresses {
+                    match address {
+                        NameServerAddress::One(peer) => fixed.push(peer),
+                        NameServerAddress::Dns(name) => sources.push(self.dns_source(name)?),
+                    }
+                }
+                Ok(NameServerList::new(fixed, sources))
             }
             #[cfg(feature = "http-discovery")]
             NameServerSource::Url(url) => {
-                Ok(NameServerList::Fetched(Arc::new(FetchedList::new(url, self.plain_connector()))))
+                let source = ListSource::Url { url, connector: self.plain_connector() };
+                Ok(NameServerList::new(Vec::new(), vec![source]))
             }
         }
+    }
+
+    fn dns_source(&self, name: Peer) -> Result<ListSource, BuildError> {
+        let Some(resolver) = self.plain_connector().resolver() else {
+            let reason = "cannot have a dns:// name with SOCKS5, or with another connector that has no \
+                          resolver: list each name server instead";
+            return Err(BuildError::Setting { setting: "namesrv", reason });
+        };
+        Ok(ListSource::Dns { name, resolver })
     }
 
     /// Whether the client encrypts its connections. What a custom connector does is unknown.
@@ -124,7 +143,6 @@ impl ClientSettings {
     }
 
     /// The connector without TLS.
-    #[cfg(any(feature = "http-discovery", feature = "tls-no-provider"))]
     pub(crate) fn plain_connector(&self) -> Arc<dyn Connector> {
         self.connector.clone().unwrap_or_else(|| Arc::new(TcpConnector::new()))
     }
@@ -177,7 +195,7 @@ impl ClientSettings {
     /// (`NameServerAddressUtils`).
     fn hosted_instance(&self) -> Option<&str> {
         let Ok(NameServerSource::Peers(peers)) = &self.name_servers else { return None };
-        let (instance, _) = peers.first()?.as_str().split_once('.')?;
+        let (instance, _) = peers.first()?.peer().as_str().split_once('.')?;
         let id = instance.strip_prefix("MQ_INST_")?.as_bytes();
         let has_two_parts = matches!(id, [_, inner @ .., _] if inner.contains(&b'_'));
         let is_word = id.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');

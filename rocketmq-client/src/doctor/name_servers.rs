@@ -12,6 +12,7 @@ use super::{
     probe::Probe,
 };
 use crate::{
+    cluster::name_servers::list::ListSource,
     error::operation::OperationError,
     observe::command::{fill, fill_all},
     protocol::{
@@ -62,20 +63,31 @@ pub(super) async fn check(probe: &Probe) -> (Vec<Check>, Vec<AnnouncedServer>) {
     (checks, servers.into_iter().collect())
 }
 
-/// The name servers, from their URL if there is one.
+/// The name servers, including those of a URL or a `dns://` name.
 async fn discover(probe: &Probe) -> (Vec<Check>, Vec<Peer>) {
-    let source = probe.client.routes.name_servers();
-    let Some(server) = source.server() else { return (Vec::new(), source.current().all().to_vec()) };
-    let mut list = Checklist::new(format_args!("URL at {server}"));
-    let fetched = until(probe.deadline().at(), source.fetch()).await;
-    match fetched.unwrap_or(Err(OperationError::Silent { elapsed: probe.options.timeout })) {
-        Ok(peers) => list.ok("discovery", listed(peers.all())),
-        Err(error) => {
-            let remedy = "Check --namesrv-url. It must return host:port entries, separated by semicolons.";
-            list.finding("discovery", "no-name-servers", error, remedy);
+    let servers = probe.client.routes.name_servers();
+    let fetches = servers.sources().map(|source| async move {
+        let (subject, remedy) = match source.source() {
+            ListSource::Dns { name, .. } => (
+                format!("name dns://{name}"),
+                "Check the spelling, and the DNS settings of this machine. A headless service has no \
+                 addresses until one of its pods is ready.",
+            ),
+            ListSource::Url { url, .. } => (
+                format!("URL at {}", url.peer()),
+                "Check --namesrv-url. It must return host:port entries, separated by semicolons.",
+            ),
+        };
+        let mut list = Checklist::new(format_args!("{subject}"));
+        let fetched = until(probe.deadline().at(), source.fetch()).await;
+        match fetched.unwrap_or_else(|| Err(source.unanswered(probe.options.timeout))) {
+            Ok(_) => list.ok("discovery", listed(source.peers())),
+            Err(error) => list.finding("discovery", "no-name-servers", error, remedy),
         }
-    }
-    (list.checks, source.current().all().to_vec())
+        list.checks
+    });
+    let checks = join_all(fetches).await.into_iter().flatten().collect();
+    (checks, servers.current().all().to_vec())
 }
 
 async fn ask<'a>(probe: &Probe, list: &mut Checklist, peer: &'a Peer) -> Option<View<'a>> {

@@ -39,7 +39,7 @@ pub enum OperationError {
         /// The decoding error.
         reason: Arc<dyn Error + Send + Sync>,
     },
-    /// The name server URL did not return a list of name servers.
+    /// The name server URL, or a `dns://` name, did not return a list of name servers.
     #[error("returned no list of name servers: {}", ErrorChain::new(reason))]
     NoNameServerList {
         /// The cause.
@@ -48,6 +48,13 @@ pub enum OperationError {
     /// The peer did not respond before the caller's deadline.
     #[error("silent for {} ms", elapsed.as_millis())]
     Silent {
+        /// How long the caller waited.
+        elapsed: Duration,
+    },
+    /// The lookup of the peer's host name had not finished at the caller's deadline. Nothing was sent.
+    #[error("unresolved after {} ms: the host is being resolved", elapsed.as_millis())]
+    #[non_exhaustive]
+    Resolving {
         /// How long the caller waited.
         elapsed: Duration,
     },
@@ -88,6 +95,11 @@ fn long_group_hint(code: Code, remark: &str) -> String {
 }
 
 impl OperationError {
+    /// The error of a caller that has waited for `elapsed`, for the peer or for the lookup of its host.
+    pub(crate) const fn unanswered(elapsed: Duration, is_resolving: bool) -> Self {
+        if is_resolving { Self::Resolving { elapsed } } else { Self::Silent { elapsed } }
+    }
+
     /// Whether retries to the same peer will keep failing until a certificate, a setting or the server
     /// changes.
     pub(crate) fn is_permanent(&self) -> bool {
@@ -108,7 +120,7 @@ impl OperationError {
             Self::Answer { .. } | Self::NoRetryQueues { .. } => "RMQ-C08",
             Self::Unreadable { .. } => "RMQ-C09",
             Self::NoNameServerList { .. } | Self::LocalProxy { .. } => "RMQ-C05",
-            Self::Silent { .. } => "RMQ-T01",
+            Self::Silent { .. } | Self::Resolving { .. } => "RMQ-T01",
             Self::Unsupported(lack) => lack.code_id(),
         }
     }
@@ -124,7 +136,7 @@ impl OperationError {
             | Self::Silent { .. }
             | Self::NoRetryQueues { .. } => Stage::AwaitingResponse,
             Self::NoNameServerList { .. } | Self::LocalProxy { .. } => Stage::Route,
-            Self::Unsupported(_) => Stage::Connect,
+            Self::Unsupported(_) | Self::Resolving { .. } => Stage::Connect,
         }
     }
 }

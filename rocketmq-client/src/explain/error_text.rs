@@ -171,8 +171,12 @@ fn id(text: &str) -> &str {
 const GROUP: &str = "the consumer group ";
 const MESSAGE_ID: &str = "; message id ";
 /// Errors whose text lacks their code, and follows a broker or an address.
-const PEER_TEXTS: &[(&str, &str)] =
-    &[("answered an unreadable", "RMQ-C09"), ("answered ", "RMQ-C08"), ("silent for ", "RMQ-T01")];
+const PEER_TEXTS: &[(&str, &str)] = &[
+    ("answered an unreadable", "RMQ-C09"),
+    ("answered ", "RMQ-C08"),
+    ("silent for ", "RMQ-T01"),
+    ("unresolved after ", "RMQ-T01"),
+];
 /// Other errors whose text lacks their code.
 const TEXTS: &[(&str, &str)] = &[
     ("the topic is closed for reading", "RMQ-C04"),

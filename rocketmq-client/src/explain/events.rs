@@ -704,7 +704,7 @@ pub const EVENTS: &[Event] = &[
         name: "name_server_list_fetch_failed",
         title: "the name server list could not be fetched",
         party: AnyOf(&[NameServer, Network, Application]),
-        next: "Fix the server behind namesrv_url. The last known list is used meanwhile.",
+        next: "Fix the server behind namesrv_url, or the dns:// name. The last known list is used meanwhile.",
     },
     Event {
         name: "address_translation_panicked",

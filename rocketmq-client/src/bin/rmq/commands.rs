@@ -292,7 +292,6 @@ impl Subcommand {
 #[cfg(test)]
 mod tests {
     use clap::error::ErrorKind;
-    use rocketmq_transport::Peer;
 
     use super::*;
 
@@ -327,10 +326,10 @@ mod tests {
 
     #[test]
     fn name_servers_can_be_separated_or_repeated() {
-        let args = produce("rmq produce --topic t --namesrv a:1,b:2;[::1]:3; --namesrv d:4");
+        let args = produce("rmq produce --topic t --namesrv a:1,b:2;[::1]:3; --namesrv dns://d:4");
         let all: Vec<_> =
-            args.connect.name_servers.namesrv.iter().flat_map(|peers| &peers.0).map(Peer::as_str).collect();
-        assert_eq!(all, ["a:1", "b:2", "[::1]:3", "d:4"]);
+            args.connect.name_servers.namesrv.iter().flat_map(|peers| &peers.0).map(String::as_str).collect();
+        assert_eq!(all, ["a:1", "b:2", "[::1]:3", "dns://d:4"]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use rocketmq_transport::ErrorChain;
 
 use self::{
     access::AccessKeys,
-    args::{ClientArgs, ConnectArgs, NameServerArgs},
+    args::{ClientArgs, ConnectArgs, NameServerArgs, NamesrvPeers},
     network::{address_map, connector},
 };
 use crate::error::CommandError;
@@ -45,9 +45,7 @@ pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError>
         _ if has_name_servers => builder,
         NameServerArgs { namesrv_url: Some(url), .. } => builder.namesrv_url(url),
         NameServerArgs { namesrv, .. } if namesrv.is_empty() => builder.namesrv_from_env(),
-        NameServerArgs { namesrv, .. } => {
-            builder.name_servers(namesrv.iter().flat_map(|peers| &peers.0).cloned())
-        }
+        NameServerArgs { namesrv, .. } => builder.namesrv(&NamesrvPeers::join(namesrv)),
     };
     let builder = match &args.access.namespace {
         Some(namespace) => builder.namespace(namespace),

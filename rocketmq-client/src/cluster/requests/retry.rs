@@ -189,7 +189,9 @@ pub(crate) fn certainty(error: &OperationError) -> Certainty {
         OperationError::Transport(error) => error.certainty(),
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark).certainty(),
         OperationError::NoRetryQueues { .. } => Certainty::Refused,
-        OperationError::Unsupported(_) | OperationError::LocalProxy { .. } => Certainty::NotSent,
+        OperationError::Unsupported(_)
+        | OperationError::LocalProxy { .. }
+        | OperationError::Resolving { .. } => Certainty::NotSent,
         OperationError::Unreadable { .. }
         | OperationError::Silent { .. }
         | OperationError::NoNameServerList { .. } => Certainty::Unknown,
@@ -214,6 +216,7 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
         }
         OperationError::Unreadable { .. }
         | OperationError::Silent { .. }
+        | OperationError::Resolving { .. }
         | OperationError::NoRetryQueues { .. }
         | OperationError::Unsupported(_)
         | OperationError::LocalProxy { .. }

@@ -91,6 +91,9 @@ impl RouteError {
 
     /// Whether retrying alone cannot help: the topic does not exist, all name servers reject the request or
     /// the TLS handshake, or the name server is [a proxy in local mode](OperationError::LocalProxy).
+    ///
+    /// Name servers know only the topics of running brokers. A topic whose brokers are all down therefore
+    /// looks like one that does not exist, and its error is permanent too.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self.kind() {
@@ -122,7 +125,7 @@ impl RouteError {
     pub(super) fn is_silence(&self) -> bool {
         self.failures().iter().any(|failure| match failure.error() {
             OperationError::Transport(error) => matches!(error.kind(), TransportErrorKind::DeadlineExpired),
-            OperationError::Silent { .. } => true,
+            OperationError::Silent { .. } | OperationError::Resolving { .. } => true,
             OperationError::Answer { .. }
             | OperationError::Unreadable { .. }
             | OperationError::NoRetryQueues { .. }
@@ -177,6 +180,7 @@ fn may_pass(error: &OperationError) -> bool {
         // A name server responds with an error while it starts, is busy or shuts down.
         OperationError::Answer { .. }
         | OperationError::Silent { .. }
+        | OperationError::Resolving { .. }
         | OperationError::NoNameServerList { .. } => true,
         OperationError::Unreadable { .. }
         | OperationError::NoRetryQueues { .. }

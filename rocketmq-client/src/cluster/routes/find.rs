@@ -103,7 +103,9 @@ impl Routes {
                 let outcome = on_cancel(until(deadline.at(), lookup.clone().ended()), cancelled).await;
                 let now = Instant::now();
                 match outcome.map(|ended| ended.map(publish_view)) {
-                    None => return Err(LookupError::DeadlineExpired(lookup.unanswered(now))),
+                    None => {
+                        return Err(LookupError::DeadlineExpired(self.0.servers.unanswered(&lookup, now)));
+                    }
                     Some(Some(Ok(route))) => return Ok(route),
                     // The lookup was started for a caller with an earlier deadline, so start another.
                     Some(Some(Err(error))) if error.is_silence() && !deadline.is_expired(now) => {}
@@ -112,7 +114,7 @@ impl Routes {
                     Some(None) if !was_lost => was_lost = true,
                     Some(None) => {
                         let kind = RouteErrorKind::Unavailable;
-                        let failures = lookup.unanswered(now);
+                        let failures = self.0.servers.unanswered(&lookup, now);
                         return Err(LookupError::Failed(RouteError::new(kind, topic.clone(), failures)));
                     }
                 }

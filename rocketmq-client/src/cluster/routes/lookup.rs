@@ -115,10 +115,12 @@ impl Lookup {
         self.progress.send_waits.notify_one();
     }
 
-    /// The name servers that were asked so far, each with its error, or the time it has been silent at `now`.
-    pub(super) fn unanswered(&self, now: Instant) -> Vec<PeerFailure> {
+    /// The name servers that were asked so far, each with its error, or else with how long the lookup has
+    /// waited at `now`, for the server or for the resolution of its host.
+    pub(super) fn unanswered(&self, is_resolving: impl Fn(&Peer) -> bool, now: Instant) -> Vec<PeerFailure> {
         let failure = |server: &AskedServer| {
-            let silent = || OperationError::Silent { elapsed: now.saturating_duration_since(server.since) };
+            let elapsed = now.saturating_duration_since(server.since);
+            let silent = || OperationError::unanswered(elapsed, is_resolving(&server.peer));
             PeerFailure::name_server(server.peer.clone(), server.error.clone().unwrap_or_else(silent))
         };
         let have_all_failed = self.progress.servers().iter().all(|server| server.error.is_some());

@@ -1,6 +1,15 @@
 //! Queries the name servers for a route, with hedged requests and retries.
 
-use std::{borrow::Cow, collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::VecDeque,
+    iter,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -10,11 +19,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::lookup::Progress;
+use super::lookup::{Lookup, Progress};
 use crate::{
     cluster::{
         name_servers::{
-            list::{NameServerList, NameServerPeers},
+            list::{NameServerList, NameServerPeers, SourceHandle},
             queries::NameServerQueries,
         },
         time_limit::MAX_SILENCE,
@@ -22,6 +31,7 @@ use crate::{
     error::operation::{OperationError, PeerFailure},
     protocol::{
         operation::{self, Operation},
+        proxy,
         route::{RouteRequest, TopicRoute},
     },
     runtime::time::until,
@@ -34,19 +44,21 @@ use crate::{
 /// name server therefore costs little, and one that lacks a topic does not hide another that has it. If a
 /// lookup after a failed send returns an unchanged route, the next lookup starts with another name server.
 ///
-/// If the list comes from a URL and no name server has responded, refetching the list is the last step in
-/// this sequence.
+/// If the list comes from a URL or a `dns://` name and no name server has responded, refetching the list is
+/// the last step in this sequence.
 #[derive(Debug)]
 pub(crate) struct NameServers {
     pub(super) transport: Transport,
     pub(super) list: NameServerList,
+    /// Whether a lookup has ever returned a route, so that the client's credentials were right once.
+    was_served: Arc<AtomicBool>,
 }
 
 /// A server that a lookup queries.
 enum Source {
     NameServer(Peer),
-    /// The HTTP server at this peer, which may return a newer name server list.
-    Url(NameServerList, Peer),
+    /// A URL or a `dns://` name, which may return a newer name server list.
+    List(SourceHandle),
 }
 
 /// What a source has returned.
@@ -56,8 +68,13 @@ enum Found {
 }
 
 impl NameServers {
-    pub(crate) const fn new(transport: Transport, list: NameServerList) -> Self {
-        Self { transport, list }
+    pub(crate) fn new(transport: Transport, list: NameServerList) -> Self {
+        Self { transport, list, was_served: Arc::default() }
+    }
+
+    /// The failures of a `lookup` for a caller that stops waiting at `now`.
+    pub(super) fn unanswered(&self, lookup: &Lookup, now: Instant) -> Vec<PeerFailure> {
+        lookup.unanswered(|peer| self.list.is_resolving(peer) || self.transport.is_resolving(peer), now)
     }
 
     /// The route of `topic` and the name server that has returned it, or the failure of each name server.
@@ -84,15 +101,15 @@ impl NameServers {
         progress: &Arc<Progress>,
     ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
         let mut rest: VecDeque<_> = servers.in_turn().cloned().map(Source::NameServer).collect();
-        rest.extend(self.list.server().map(|server| Source::Url(self.list.clone(), server.clone())));
+        rest.extend(self.list.sources().map(Source::List));
+        let mut known = servers.all().to_vec();
         let mut queries = NameServerQueries::new();
         loop {
-            match rest.pop_front() {
-                Some(source) if source.is_needed(&queries.failures) => {
-                    queries.ask(source.peer().clone(), self.query(source, topic, progress));
-                }
-                _ if queries.is_done() => return Err(queries.failures),
-                _ => {}
+            let next = iter::from_fn(|| rest.pop_front()).find(|source| source.is_needed(&queries.failures));
+            match next {
+                Some(source) => queries.ask(source.peer().clone(), self.query(source, topic, progress)),
+                None if queries.is_done() => return Err(queries.failures),
+                None => {}
             }
             let next_query = (!rest.is_empty()).then(|| Instant::now() + HEDGE_DELAY);
             match until(next_query, queries.next()).await.flatten() {
@@ -101,8 +118,9 @@ impl NameServers {
                     return Ok((*route, peer));
                 }
                 Some((Found::NameServers(new), _)) => {
-                    let new = new.all().iter().filter(|peer| !servers.all().contains(peer));
-                    rest.extend(new.cloned().map(Source::NameServer));
+                    let new = Vec::from_iter(new.in_turn().filter(|peer| !known.contains(peer)).cloned());
+                    rest.extend(new.iter().cloned().map(Source::NameServer));
+                    known.extend(new);
                 }
                 None => {}
             }
@@ -119,13 +137,7 @@ impl NameServers {
             if !progress.has_failed(peer) {
                 continue;
             }
-            let query = RouteQuery {
-                transport: self.transport.clone(),
-                peer: peer.clone(),
-                topic: topic.clone(),
-                progress: progress.clone(),
-            };
-            match query.run().await {
+            match self.route_query(peer, topic, progress).run().await {
                 Ok(route) => {
                     self.list.current().responded(peer);
                     return (route, peer.clone());
@@ -169,39 +181,44 @@ impl NameServers {
         progress: &Arc<Progress>,
     ) -> impl Future<Output = Result<Found, OperationError>> + Send + 'static {
         progress.ask(source.peer(), Instant::now());
-        let transport = self.transport.clone();
-        let topic = topic.clone();
+        let query = self.route_query(source.peer(), topic, progress);
         let progress = progress.clone();
         async move {
             let found = match &source {
-                Source::NameServer(peer) => {
-                    let query =
-                        RouteQuery { transport, peer: peer.clone(), topic, progress: progress.clone() };
-                    query.run().await.map(|route| Found::Route(Box::new(route)))
-                }
-                Source::Url(list, _) => list.fetch().await.map(Found::NameServers),
+                Source::NameServer(_) => query.run().await.map(|route| Found::Route(Box::new(route))),
+                Source::List(list) => list.fetch().await.map(Found::NameServers),
             };
             found.inspect_err(|error| progress.fail(source.peer(), error))
+        }
+    }
+
+    fn route_query(&self, peer: &Peer, topic: &Arc<str>, progress: &Arc<Progress>) -> RouteQuery {
+        RouteQuery {
+            transport: self.transport.clone(),
+            peer: peer.clone(),
+            topic: topic.clone(),
+            progress: progress.clone(),
+            was_served: self.was_served.clone(),
         }
     }
 }
 
 impl Source {
-    const fn peer(&self) -> &Peer {
+    fn peer(&self) -> &Peer {
         match self {
-            Self::NameServer(peer) | Self::Url(_, peer) => peer,
+            Self::NameServer(peer) => peer,
+            Self::List(list) => list.source().peer(),
         }
     }
 
-    /// Whether the source can help after these failures. Refetching the list is pointless if a name server
-    /// has responded.
+    /// Whether the source can help after these failures. Refetching a list is pointless if one of its name
+    /// servers has responded.
     fn is_needed(&self, failures: &[PeerFailure]) -> bool {
-        match self {
-            Self::NameServer(_) => true,
-            Self::Url(..) => {
-                !failures.iter().any(|failure| matches!(failure.error(), OperationError::Answer { .. }))
-            }
-        }
+        let Self::List(list) = self else { return true };
+        let listed = list.peers();
+        !failures.iter().any(|failure| {
+            matches!(failure.error(), OperationError::Answer { .. }) && listed.contains(failure.peer())
+        })
     }
 }
 
@@ -211,6 +228,7 @@ struct RouteQuery {
     peer: Peer,
     topic: Arc<str>,
     progress: Arc<Progress>,
+    was_served: Arc<AtomicBool>,
 }
 
 impl RouteQuery {
@@ -246,11 +264,11 @@ impl RouteQuery {
             let header = RouteRequest { topic: Cow::Borrowed(&self.topic) };
             let called = tokio::select! {
                 biased;
-                Some(response) = first_response(&mut late) => return read(&response),
+                Some(response) = first_response(&mut late) => return self.read(&response),
                 called = self.transport.call_with_resend(&self.peer, header.request(Bytes::new()), timeout) => called,
             };
             let error = match called {
-                Ok(completed) => return read(&completed.response),
+                Ok(completed) => return self.read(&completed.response),
                 Err(error) => error,
             };
             let pause = match error.kind() {
@@ -276,11 +294,29 @@ impl RouteQuery {
             tokio::select! {
                 biased;
                 // Later callers will find the route in the cache.
-                Some(response) = first_response(&mut late) => return read(&response),
+                Some(response) = first_response(&mut late) => return self.read(&response),
                 () = next => {}
                 () = sleep(IDLE_LIMIT) => return Err(first_error.clone().into()),
             }
         }
+    }
+
+    fn read(&self, response: &Command) -> Result<TopicRoute, OperationError> {
+        let mut status = match operation::read::<RouteRequest<'_>>(response) {
+            Ok(route) => {
+                self.was_served.store(true, Relaxed);
+                return route.map_err(|reason| OperationError::Unreadable { content: "route", reason });
+            }
+            Err(status) => status,
+        };
+        // A client that was never served probably has a wrong access key, and must fail at once.
+        if self.was_served.load(Relaxed)
+            && proxy::is_from_proxy(response)
+            && let Some(outage) = proxy::lost_user(&status.remark)
+        {
+            (status.code, status.remark) = outage;
+        }
+        Err(status.into())
     }
 }
 
@@ -292,11 +328,6 @@ async fn first_response(late: &mut JoinSet<Option<Command>>) -> Option<Command> 
         }
     }
     None
-}
-
-fn read(response: &Command) -> Result<TopicRoute, OperationError> {
-    let unreadable = |reason| OperationError::Unreadable { content: "route", reason };
-    operation::read::<RouteRequest<'_>>(response)?.map_err(unreadable)
 }
 
 /// How long a name server may take before a hedged request goes to the next one.

@@ -113,7 +113,9 @@ impl Routes {
                 lookup.extend(deadline, Instant::now());
                 lookup.hurry();
                 if until(deadline.at(), lookup.clone().ended()).await.is_none() {
-                    return Err(LookupError::DeadlineExpired(lookup.unanswered(Instant::now())));
+                    return Err(LookupError::DeadlineExpired(
+                        self.0.servers.unanswered(&lookup, Instant::now()),
+                    ));
                 }
             }
             match (self.replacement(&stale), self.lookup_failure(stale.topic)) {

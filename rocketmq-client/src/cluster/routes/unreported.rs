@@ -35,7 +35,7 @@ pub(super) fn log_cancelled_wait(routes: &Routes, topic: &Arc<str>, lookup: &Loo
         && now - lookup.began >= MIN_SILENCE
         && routes.0.servers.transport.stalled_since(lookup.began).is_none()
     {
-        let error = LookupError::DeadlineExpired(lookup.unanswered(now));
+        let error = LookupError::DeadlineExpired(routes.0.servers.unanswered(lookup, now));
         log_cancelled_send(routes, &error.into_route_error(topic));
     }
 }

@@ -98,7 +98,13 @@ impl Routes {
         let now = Instant::now();
         let silent = lookup.filter(|lookup| lookup.began + MAX_SILENCE + MIN_TIMEOUT <= now);
         silent
-            .map(|lookup| RouteError::new(RouteErrorKind::Unavailable, topic.clone(), lookup.unanswered(now)))
+            .map(|lookup| {
+                RouteError::new(
+                    RouteErrorKind::Unavailable,
+                    topic.clone(),
+                    self.0.servers.unanswered(&lookup, now),
+                )
+            })
             .or(failure)
     }
 

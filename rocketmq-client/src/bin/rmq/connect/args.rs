@@ -1,13 +1,9 @@
 //! The arguments of all commands that use a cluster.
 
-use std::{str::FromStr, time::Duration};
+use std::{fmt, str::FromStr, time::Duration};
 
 use clap::Args;
-use rocketmq_client::BrokerSelection;
-use rocketmq_transport::{
-    Peer,
-    text::{entries, without_http},
-};
+use rocketmq_client::{BrokerSelection, cli_bridge::name_server_entries};
 
 use super::{access::AccessArgs, config::ConfigArgs, network::NetworkArgs, tls::TlsArgs};
 use crate::{input::values, output::OutputFormat};
@@ -88,11 +84,12 @@ impl ClientArgs {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 #[group(multiple = false)]
 pub(crate) struct NameServerArgs {
-    /// Name servers as host:port or http://host:port, separated by commas or semicolons; may be repeated
-    /// [default: from --config, or else the NAMESRV_ADDR environment variable]
+    /// Name servers as host:port or http://host:port, separated by commas or semicolons; may be repeated.
+    /// dns://host:port stands for every address of the host [default: from --config, or else the NAMESRV_ADDR
+    /// environment variable]
     #[arg(short, long, value_name = "ADDRESSES")]
     pub(crate) namesrv: Vec<NamesrvPeers>,
 
@@ -101,19 +98,29 @@ pub(crate) struct NameServerArgs {
     pub(crate) namesrv_url: Option<String>,
 }
 
+/// Omits the URL, which may hold a token.
+impl fmt::Debug for NameServerArgs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NameServerArgs").field("namesrv", &self.namesrv).finish_non_exhaustive()
+    }
+}
+
 /// The value of one `--namesrv`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NamesrvPeers(pub(crate) Vec<Peer>);
+pub(crate) struct NamesrvPeers(pub(crate) Vec<String>);
+
+impl NamesrvPeers {
+    /// The entries of all `values` as one list.
+    pub(crate) fn join(values: &[Self]) -> String {
+        Vec::from_iter(values.iter().map(|value| value.0.join(","))).join(",")
+    }
+}
 
 impl FromStr for NamesrvPeers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let peers: Vec<Peer> = entries(text)
-            .map(without_http)
-            .map(str::parse)
-            .collect::<Result<_, _>>()
-            .map_err(|error| format!("{error}"))?;
+        let peers = name_server_entries(text).map_err(|error| error.to_string())?;
         if peers.is_empty() {
             Err("no address given; expected host:port".to_owned())
         } else {

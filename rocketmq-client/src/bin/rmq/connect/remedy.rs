@@ -3,14 +3,13 @@
 use rocketmq_client::cli_bridge::map_commands;
 use rocketmq_transport::Excerpt;
 
-use super::args::ConnectArgs;
+use super::args::{ConnectArgs, NamesrvPeers};
 
 impl ConnectArgs {
     /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and
     /// URLs are left out, since people pass reports on.
     pub(crate) fn add_to_commands(&self, text: &str) -> String {
-        let name_servers = self.name_servers.namesrv.iter().flat_map(|peers| &peers.0);
-        let name_servers = Vec::from_iter(name_servers.map(ToString::to_string)).join(",");
+        let name_servers = NamesrvPeers::join(&self.name_servers.namesrv);
         let options = [
             ("-n", Some(name_servers).filter(|list| !list.is_empty())),
             ("--config", self.config.config.as_ref().map(|file| file.display().to_string())),

@@ -44,7 +44,7 @@ pub(crate) fn client(args: &TargetArgs) -> Result<Option<Client>, CommandError> 
     })?;
     let mut builder = Client::builder().config(&file);
     if !args.to_namesrv.is_empty() {
-        builder = builder.name_servers(args.to_namesrv.iter().flat_map(|peers| &peers.0).cloned());
+        builder = builder.namesrv(&NamesrvPeers::join(&args.to_namesrv));
     } else if file.namesrv.is_none() && file.namesrv_url.is_none() {
         return Err(CommandError::usage("--to-config names no name servers, so pass --to-namesrv"));
     }

@@ -1,67 +1,64 @@
-//! A name server list that is fetched from a URL, periodically and on demand.
+//! The last list of name servers from one source, and the fetch that its callers share.
 
 use std::{
     fmt,
-    future::{Future, Ready, ready},
-    pin::Pin,
+    future::{Ready, ready},
     sync::Arc,
     time::Duration,
 };
 
 use futures_util::future::{Either, FutureExt, Shared, WeakShared};
-use rocketmq_transport::{Connector, Peer, RequestDeadline};
-use tokio::time::{Instant, sleep};
+use rocketmq_transport::Peer;
+use tokio::time::Instant;
 
-use super::{http, peers::NameServerPeers, url::ListUrl};
+use super::source::ListSource;
 use crate::{
     error::operation::OperationError,
-    runtime::{sync::Mutex, time::until},
+    runtime::{
+        futures::{BoxFuture, boxed},
+        sync::Mutex,
+    },
 };
 
-/// The name servers that a URL returns. A failed fetch keeps the previous list.
-pub(crate) struct FetchedList {
-    url: ListUrl,
-    connector: Arc<dyn Connector>,
+/// The name servers that a source returns. A failed fetch keeps the previous list.
+pub(super) struct FetchedList {
+    pub(super) source: ListSource,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     /// Empty until a fetch has succeeded.
-    peers: Arc<NameServerPeers>,
+    peers: Vec<Peer>,
     /// When the last fetch finished, and its result.
     last: Option<(Instant, Fetched)>,
     /// The fetch in progress. It is cancelled when its last waiter is dropped.
     fetch: Option<WeakShared<Fetch>>,
+    /// Whether the latest fetch has got no further than looking up the host.
+    is_resolving: bool,
 }
 
-type Fetched = Result<Arc<NameServerPeers>, OperationError>;
-type Fetch = Pin<Box<dyn Future<Output = Fetched> + Send>>;
+type Fetched = Result<(), OperationError>;
+type Fetch = BoxFuture<'static, Fetched>;
 
 impl FetchedList {
-    pub(crate) fn new(url: ListUrl, connector: Arc<dyn Connector>) -> Self {
-        Self { url, connector, state: Mutex::default() }
-    }
-
-    /// The host and the port of the URL.
-    pub(super) const fn server(&self) -> &Peer {
-        self.url.peer()
+    pub(super) fn new(source: ListSource) -> Self {
+        Self { source, state: Mutex::default() }
     }
 
     /// The most recent list. Empty until a fetch has succeeded.
-    pub(super) fn current(&self) -> Arc<NameServerPeers> {
-        Arc::clone(&self.state.lock().peers)
+    pub(super) fn peers(&self) -> Vec<Peer> {
+        self.state.lock().peers.clone()
+    }
+
+    pub(super) fn is_resolving(&self) -> bool {
+        self.state.lock().is_resolving
     }
 
     /// Fetches the list. Concurrent callers share one fetch, which continues as long as any of them waits.
     ///
     /// The result is cached for [`MIN_PAUSE`], so that many failing sends do not cause many requests.
-    pub(super) async fn fetch(self: &Arc<Self>) -> Fetched {
-        self.recent_or_shared(Instant::now()).await
-    }
-
-    /// Joins the fetch in progress, else reuses a recent result, else starts a fetch.
-    fn recent_or_shared(self: &Arc<Self>, now: Instant) -> Either<Ready<Fetched>, Shared<Fetch>> {
+    pub(super) fn fetch(self: &Arc<Self>, now: Instant) -> Either<Ready<Fetched>, Shared<Fetch>> {
         let mut state = self.state.lock();
         if let Some(fetch) = state.fetch.as_ref().and_then(WeakShared::upgrade) {
             return Either::Right(fetch);
@@ -74,65 +71,28 @@ impl FetchedList {
             }
         }
         let list = Arc::clone(self);
-        let fetch = async move { list.run().await };
-        let fetch = (Box::pin(fetch) as Fetch).shared();
+        let fetch = boxed(async move { list.run().await }).shared();
         state.fetch = fetch.downgrade();
+        state.is_resolving = true;
         Either::Right(fetch)
     }
 
-    /// Makes one request and updates the list.
+    /// Asks the source once, and updates the list.
     async fn run(&self) -> Fetched {
-        let began = Instant::now();
-        let deadline = RequestDeadline::from(began, TIMEOUT);
-        let fetched = until(deadline.at(), http::fetch(&self.url, &*self.connector, deadline)).await;
-        let now = Instant::now();
-        let result = match fetched {
-            Some(Ok(peers)) => Ok(self.replace(peers)),
-            Some(Err(error)) => Err(OperationError::NoNameServerList { reason: Arc::new(error) }),
-            None => Err(OperationError::Silent { elapsed: now.saturating_duration_since(began) }),
-        };
+        let fetched = self.source.fetch(|| self.state.lock().is_resolving = false).await;
         let mut state = self.state.lock();
-        state.last = Some((now, result.clone()));
+        let result = fetched.map(|peers| state.peers = peers);
+        state.last = Some((Instant::now(), result.clone()));
         state.fetch = None;
-        drop(state);
         result
-    }
-
-    /// Replaces the list if `peers` differs from it.
-    fn replace(&self, peers: Vec<Peer>) -> Arc<NameServerPeers> {
-        let current = self.current();
-        if current.all() == peers {
-            return current;
-        }
-        tracing::info!(url = ?self.url, name_servers = ?peers, "the list of name servers has changed");
-        let new = Arc::new(NameServerPeers::new(peers));
-        self.state.lock().peers = Arc::clone(&new);
-        new
-    }
-
-    /// Refetches the list periodically. Never returns.
-    pub(super) async fn keep_fresh(self: &Arc<Self>) {
-        loop {
-            if let Err(error) = self.fetch().await {
-                tracing::warn!(
-                    event = "name_server_list_fetch_failed", url = ?self.url, %error,
-                    "the name server list could not be fetched"
-                );
-            }
-            sleep(INTERVAL).await;
-        }
     }
 }
 
 impl fmt::Debug for FetchedList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FetchedList").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("FetchedList").field("source", &self.source).finish_non_exhaustive()
     }
 }
 
-/// The interval of the fetches (`MQClientInstance.startScheduledTask`).
-const INTERVAL: Duration = Duration::from_mins(2);
-/// The timeout of one fetch (`DefaultTopAddressing`).
-const TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum time between two fetches.
 const MIN_PAUSE: Duration = Duration::from_secs(1);

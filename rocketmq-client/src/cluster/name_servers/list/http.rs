@@ -1,6 +1,6 @@
 //! Fetching a list of name servers over HTTP.
 
-use std::{error::Error, io, pin::pin};
+use std::{error::Error, io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
@@ -11,12 +11,14 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use rocketmq_transport::{Connector, DialOptions, Excerpt, Peer, PeerError, RequestDeadline, text};
+use tokio::time::Instant;
 
-use super::{peers::parse, url::ListUrl};
+use super::url::ListUrl;
+use crate::{error::operation::OperationError, runtime::time::until};
 
 /// Why fetching the list failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FetchError {
+enum FetchError {
     #[error("no connection")]
     Connect(#[source] io::Error),
     #[error("the HTTP exchange failed")]
@@ -36,7 +38,18 @@ pub(super) enum FetchError {
 }
 
 /// Fetches the list at `url`. Never empty.
-pub(super) async fn fetch(
+pub(super) async fn fetch(url: &ListUrl, connector: &dyn Connector) -> Result<Vec<Peer>, OperationError> {
+    let began = Instant::now();
+    let deadline = RequestDeadline::from(began, TIMEOUT);
+    match until(deadline.at(), get(url, connector, deadline)).await {
+        Some(fetched) => {
+            fetched.map_err(|error| OperationError::NoNameServerList { reason: Arc::new(error) })
+        }
+        None => Err(OperationError::Silent { elapsed: began.elapsed() }),
+    }
+}
+
+async fn get(
     url: &ListUrl,
     connector: &dyn Connector,
     deadline: RequestDeadline,
@@ -51,7 +64,9 @@ pub(super) async fn fetch(
         // The rest of the response is buffered.
         _ = connection => exchange.await,
     }?;
-    let peers = parse(&text::decode_lossy(&body)).map_err(FetchError::Invalid)?;
+    let list = text::decode_lossy(&body);
+    let peers = text::entries(&list).map(text::without_http).map(str::parse);
+    let peers = peers.collect::<Result<Vec<Peer>, _>>().map_err(FetchError::Invalid)?;
     if peers.is_empty() { Err(FetchError::Empty) } else { Ok(peers) }
 }
 
@@ -76,5 +91,7 @@ async fn exchange(url: &ListUrl, mut sender: SendRequest<Empty<Bytes>>) -> Resul
     Ok(body.to_bytes())
 }
 
+/// The timeout of one fetch (`DefaultTopAddressing`).
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum length of a response.
 const MAX_BYTES: usize = 64 << 10;

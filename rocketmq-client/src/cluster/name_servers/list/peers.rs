@@ -2,10 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rocketmq_transport::{
-    Peer, PeerError,
-    text::{entries, without_http},
-};
+use rocketmq_transport::Peer;
 
 /// The addresses of name servers, and which of them is asked first.
 #[derive(Debug, Default)]
@@ -52,24 +49,13 @@ impl NameServerPeers {
     }
 }
 
-/// Reads addresses that are separated by semicolons, commas or line breaks. Each may begin with `http://`.
-pub(crate) fn parse(list: &str) -> Result<Vec<Peer>, PeerError> {
-    entries(list).map(without_http).map(str::parse).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_separated_by_semicolons_commas_or_line_breaks() {
-        let expected: Vec<Peer> = ["a:1", "b:2", "c:3", "d:4"].map(|peer| peer.parse().unwrap()).into();
-        assert_eq!(parse("a:1; b:2,c:3;\r\nd:4\n"), Ok(expected));
-    }
-
-    #[test]
     fn the_name_server_that_responded_last_is_the_first_until_it_does_not_help() {
-        let list = NameServerPeers::new(parse("a:1;b:2;c:3").unwrap());
+        let list = NameServerPeers::new(["a:1", "b:2", "c:3"].map(|peer| peer.parse::<Peer>().unwrap()));
         let order = || list.in_turn().map(Peer::as_str).collect::<Vec<_>>();
         let [b, c, unknown] = ["b:2", "c:3", "x:1"].map(|peer| peer.parse().unwrap());
         list.responded(&b);

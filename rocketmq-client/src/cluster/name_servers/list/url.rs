@@ -15,8 +15,14 @@ pub(crate) struct ListUrl {
 }
 
 impl ListUrl {
+    /// The part of the URL `text` that may be printed. For an invalid URL, that is nothing.
+    #[cfg(feature = "serde")]
+    pub(crate) fn redacted(text: &str) -> String {
+        text.parse::<Self>().map_or_else(|_| "…".to_owned(), |url| format!("{url:?}"))
+    }
+
     /// The host and the port.
-    pub(super) const fn peer(&self) -> &Peer {
+    pub(crate) const fn peer(&self) -> &Peer {
         &self.peer
     }
 
