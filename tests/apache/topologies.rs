@@ -12,6 +12,7 @@ mod moved;
 mod pair;
 mod proxy;
 mod proxy_limits;
+mod proxy_outages;
 #[cfg(feature = "slow")]
 mod renamed;
 mod restarted;

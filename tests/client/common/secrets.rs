@@ -46,3 +46,14 @@ fn a_password_with_a_slash_in_the_url_of_name_servers_is_not_printed() {
     let error = Client::builder().namesrv_url("http://shop:hunter2/x@127.0.0.1/").build().unwrap_err();
     assert!(error.to_string().ends_with("a user name is not supported"), "{error}");
 }
+
+#[test]
+fn the_debug_output_of_settings_omits_a_token_in_the_url_of_name_servers() {
+    for (url, shown) in
+        [("http://web/hunter2?token=hunter2", "http://web:80/…"), ("https://a:hunter2@web", "…")]
+    {
+        let config: ClientConfig = from_value(json!({"namesrv_url": url})).unwrap();
+        let text = format!("{config:?} {config:#?} {:?}", Client::builder().config(&config));
+        assert!(text.contains(shown) && !text.contains("hunter2"), "{text}");
+    }
+}

@@ -127,6 +127,8 @@ pub(crate) enum Reply {
     Body(Duration, &'static str),
     /// The response of Apache's proxy with this route.
     ProxyRoute(&'static str),
+    /// A response of Apache's proxy, with a status and a remark.
+    ProxyAnswer(i32, &'static str),
     /// A response that reports success and has no fields.
     Bare,
     /// No response.
@@ -355,6 +357,9 @@ impl Handler for Scripted {
             Reply::ChangedTime(time) => (Duration::ZERO, 0, "", Box::new(ChangedTime(time)) as _, empty),
             Reply::Body(wait, body) => (wait, 0, "", none, body.into()),
             Reply::ProxyRoute(route) => (Duration::ZERO, 0, "", Box::new(ProxyFields) as _, route.into()),
+            Reply::ProxyAnswer(code, remark) => {
+                (Duration::ZERO, code, remark, Box::new(ProxyFields) as _, empty)
+            }
             Reply::Bare => (Duration::ZERO, 0, "", none, empty),
             Reply::Silence => pending().await,
             Reply::Cut => {
