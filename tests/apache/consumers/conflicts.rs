@@ -159,6 +159,38 @@ async fn members_with_different_tags_lose_nothing_behind_the_proxy() {
 }
 
 #[tokio::test]
+async fn members_that_replace_a_tag_or_start_together_skip_nothing_behind_the_proxy() {
+    let (cluster, proxy) = proxied();
+    let mut all = vec![("replaced-tag".to_owned(), ["A || B", "A || C"], false)];
+    for number in 0..6 {
+        let filters = [["A || C", "A"], ["A", "A || C"], ["A || B", "A || C"]][number % 3];
+        all.push((format!("together-{number}"), filters, true));
+    }
+    let all = all.into_iter().map(|(name, filters, is_together)| {
+        (cases(cluster, &name, 2, &[Kind::Group]).remove(0), filters, is_together)
+    });
+    for_all(Vec::from_iter(all), async |(case, filters, is_together)| {
+        let members = filters.map(|tags| consumer_of(&client_at(proxy), &case, tags));
+        if !is_together {
+            case.started(members[0].clone()).await;
+        }
+        tokio::join!(case.started(members[0].clone()), case.started(members[1].clone()));
+        let handled = members.each_ref().map(run);
+        // Nothing shows that the members know each other. They need up to 8 s, and two heartbeats take 30 s.
+        sleep(20 * SECOND).await;
+        let sent = send_tagged(&case.client(), &case.name, &["C", "C"]).await;
+        let lacking = usize::from(filters[0].contains('C'));
+        let waited = timeout(BUDGET / 2, eventually(|| conflict(&members[lacking]).ok_or(()))).await;
+        members[lacking].shutdown(BUDGET).await;
+        let missing = || sent.difference(&handled[1 - lacking].lock().unwrap()).count();
+        assert!(waited.is_ok(), "{}: {} of 20 are skipped", case.name, missing());
+        eventually(|| if missing() == 0 { Ok(()) } else { Err(format!("{} are missing", missing())) }).await;
+        members[1 - lacking].shutdown(BUDGET).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn java_keeps_its_filter_beside_a_member_with_fewer_tags_and_after_it() {
     for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
         let name = "java-keeps-filter";

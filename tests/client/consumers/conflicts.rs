@@ -2,6 +2,7 @@
 
 mod questions;
 mod queues;
+mod stored_filters;
 mod versions;
 
 use std::time::Duration;

@@ -5,14 +5,14 @@
 
 use std::{future::ready, time::Duration};
 
-use rocketmq_client::{GroupConsumer, QueuePosition};
+use rocketmq_client::{GroupConsumer, GroupConsumerBuilder, MessageFilter, MessageQueue, QueuePosition};
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::sleep;
 use tracing::Level;
 
 use crate::support::{
     group_brokers::{ASSIGNMENT, CONNECTIONS, LOCK, UNLOCK},
-    group_network::{Cluster, Fault, Host, owned, record_of, run, started, within},
+    group_network::{Cluster, Fault, owned, record_of, run, started, within},
     sweep,
     values::{SECOND, queue},
 };
@@ -55,14 +55,20 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     let cluster = Cluster::with(2, 0);
     let host = cluster.host();
     host.fail(code, fault);
-    let mut other = join(&cluster, &cluster.host()).await;
-    let member = join(&cluster, &host).await;
+    (0..2).for_each(|id| cluster.fill(&MessageQueue::new("audit", "a", id), 0));
+    // Members with equal subscriptions are not compared.
+    let healthy = || match code {
+        CONNECTIONS => cluster.member().subscribe("audit", MessageFilter::All),
+        _ => cluster.member(),
+    };
+    let mut other = join(&cluster, healthy()).await;
+    let member = join(&cluster, host.member()).await;
     let connection = connection_of(&cluster, &member);
     for _ in sweep::cases(0..3) {
         assert_all_is_processed(&cluster, &[&member, &other]).await;
         other.shutdown(BOUND).await;
         assert_all_is_processed(&cluster, &[&member]).await;
-        other = join(&cluster, &cluster.host()).await;
+        other = join(&cluster, healthy()).await;
     }
     assert!(member.status().is_ready());
     assert_eq!(connection_of(&cluster, &member), connection, "the member has kept its registration");
@@ -81,8 +87,8 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
 }
 
 /// Starts a member whose handler fails in the first attempt of each message.
-async fn join(cluster: &Cluster, host: &Host) -> GroupConsumer {
-    let member = started(host.member().start(QueuePosition::Earliest)).await;
+async fn join(cluster: &Cluster, builder: GroupConsumerBuilder) -> GroupConsumer {
+    let member = started(builder.start(QueuePosition::Earliest)).await;
     let cluster = cluster.clone();
     run(&member, move |message| {
         if message.attempt() == 1 {

@@ -58,7 +58,8 @@ async fn deploy(seed: u64) -> (Figures, Vec<String>) {
     let began = Instant::now();
     let (old, new) = CHANGES[seed as usize % 3];
     let twist = [Twist::None, Twist::FrozenCanary, Twist::Rollback][seed as usize / 3 % 3];
-    // Without questions, as behind the proxy, members learn only of a filter that includes their own.
+    // Without questions, as behind the proxy, members with a replaced tag take turns to show their filters.
+    // That can take longer than `NOTICE`.
     let can_ask = (seed / 9).is_multiple_of(2) || new.contains(&"C");
     let mut group = Group::new(seed, can_ask);
     (0..3).for_each(|_| group.join(old));

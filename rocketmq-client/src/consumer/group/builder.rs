@@ -367,9 +367,10 @@ impl GroupConsumerBuilder {
     /// - The other member is not registered, or is a pull or POP consumer of 0.1.9.
     /// - The consumer lacks `GET` on the group.
     /// - The other member cannot be asked: behind the proxy, at the embedded broker, or while it is frozen.
-    ///   Among `GroupConsumer`s since 0.3.0, the filter that the server has stored still counts, which is the
-    ///   widest if each includes the narrower ones. Behind the proxy, a member notices a new one within its
-    ///   `rebalance_interval`.
+    ///   `GroupConsumer`s since 0.3.0 still learn of each other's filters, from the one that the server
+    ///   stores for the group. Behind the proxy, a member notices a new one within its `rebalance_interval`.
+    ///   It takes up to four such intervals if both start within seconds of each other. If each has a tag
+    ///   that the other lacks, both must be of 0.4.0 or later.
     ///
     /// A consumer that might have to wait asks the other members before it first reads, for at most 22 s.
     /// Later it asks each member that joins, and one other every 5 minutes. It asks one at a time, and a

@@ -113,8 +113,16 @@ impl Membership {
                 self.member.lists.record(&self.peer, members);
             }
             report(listing);
-            if self.comparison.has_newcomer {
+            if self.comparison.is_due() {
                 self.compare().await;
+            }
+            if self.is_current()
+                && Instant::now() < self.next_heartbeat
+                && self.version.needs_correction(&self.member)
+            {
+                // Another member skips this one's messages until it has seen this member's filters.
+                self.next_heartbeat = Instant::now();
+                continue;
             }
             if needs_no_list && self.is_current() {
                 // A broadcasting member's queues do not depend on the other members, and the list can be
@@ -194,8 +202,7 @@ impl Membership {
             self.compare().await;
         }
         let mut members = self.list_if_any().await?;
-        self.comparison.listed(&self.member, &members);
-        self.version.listed(&members);
+        self.record_list(&members);
         match members.iter().filter(|id| **id == self.member.id).count() {
             // A timed-out heartbeat may still register the old connection, which would list the id twice.
             0 if !self.is_current() && Instant::now() < self.doubtful_until => {}
@@ -210,6 +217,8 @@ impl Membership {
                     self.log_absence(&members);
                 }
                 members = self.list().await?;
+                // Another member may have registered at the same moment, and replaced this one's filters.
+                self.record_list(&members);
             }
             1 if self.is_current() && Instant::now() >= self.next_heartbeat => self.send_heartbeat().await?,
             // The id is listed twice, because a frozen server read the old connection's heartbeat late.
@@ -238,6 +247,13 @@ impl Membership {
         }
     }
 
+    fn record_list(&mut self, members: &[String]) {
+        if self.comparison.listed(&self.member, members) {
+            self.version.record_newcomer();
+        }
+        self.version.listed(&self.member, members);
+    }
+
     /// Warns that this member is missing from `listed`, if there are other members that may have taken its
     /// queues.
     fn log_absence(&self, listed: &[String]) {
@@ -257,7 +273,7 @@ impl Membership {
     /// Reads the subscriptions that the server has stored, which may show what another member wants.
     async fn compare(&mut self) {
         let stored = self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer).await;
-        if let Some(filters) = stored.and_then(|group| self.version.record(&group)) {
+        if let Some(filters) = stored.and_then(|group| self.version.record(&self.member, &group)) {
             self.member.known_filters.add(filters);
         }
     }

@@ -2,15 +2,16 @@
 //!
 //! A broker keeps the topics and the message model of the latest heartbeat, and the newest filter. The
 //! membership task therefore reads them before its own heartbeat overwrites them, and after another member
-//! has joined.
+//! has joined. Members whose ids have the same digest cannot differ, and are not compared.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Excerpt, Peer};
+use tokio::time::Instant;
 
 use crate::{
-    address::identity::takes_a_share,
+    address::identity::{digest_in, takes_a_share},
     cluster::requests::optional::may_stay_unanswered,
     consumer::group::{member::Member, optional::OptionalRequest},
     core::control_options,
@@ -26,18 +27,33 @@ use crate::{
 /// Compares a member's settings with the group's settings at one server.
 #[derive(Default)]
 pub(super) struct Comparison {
-    /// The other members in the last list.
+    /// The members in the last list that may differ from this one.
     others: BTreeSet<String>,
-    /// Whether another member has joined since the last comparison.
-    pub(super) has_newcomer: bool,
+    /// Whether one of them has joined since the last comparison.
+    has_newcomer: bool,
+    /// Until then, each list is followed by a comparison, because the members may be replacing the stored
+    /// filters to show theirs to each other.
+    watched_until: Option<Instant>,
 }
 
 impl Comparison {
-    pub(super) fn listed(&mut self, member: &Member, members: &[String]) {
+    /// Records a list of `members`. Returns whether one with another digest has joined.
+    pub(super) fn listed(&mut self, member: &Member, members: &[String]) -> bool {
+        let digest = digest_in(&member.id);
         let others: BTreeSet<_> =
-            members.iter().filter(|id| **id != member.id && takes_a_share(id)).cloned().collect();
+            members.iter().filter(|id| digest_in(id) != digest && takes_a_share(id)).cloned().collect();
         self.has_newcomer |= !self.others.is_superset(&others);
+        let has_new_digest = others.difference(&self.others).any(|id| digest_in(id).is_some());
+        if has_new_digest {
+            self.watched_until = Some(Instant::now() + WATCH_TIME);
+        }
         self.others = others;
+        has_new_digest
+    }
+
+    /// Whether a comparison should follow the last list.
+    pub(super) fn is_due(&self) -> bool {
+        self.has_newcomer || self.watched_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Logs each difference from `own`, once a minute. Returns what the server has stored, if it was read.
@@ -64,7 +80,11 @@ impl Comparison {
         let stored = match optional_requests.call(OptionalRequest::Comparison, peer, call, warn).await {
             Ok(stored) if !stored.connection_set.is_empty() => stored,
             // The membership task reports a failing server.
-            Ok(_) | Err(_) => return None,
+            Ok(_) | Err(_) => {
+                // Further comparisons would delay the lists if the server does not respond.
+                self.watched_until = None;
+                return None;
+            }
         };
         for difference in differences(own, &stored).into_iter().take(MAX_LINES) {
             if client.log.is_due(&format!("{group} {difference}")) {
@@ -123,5 +143,7 @@ fn describe(filter: &SubscriptionData) -> String {
     format!("{} `{}`", Excerpt::name(meaning(filter).0), Excerpt::text(&filter.sub_string))
 }
 
+/// Members need about four `rebalance_interval`s to show their filters to each other.
+const WATCH_TIME: Duration = Duration::from_secs(30);
 /// The most lines that one comparison writes.
 const MAX_LINES: usize = 16;
