@@ -400,7 +400,7 @@ pub const EVENTS: &[Event] = &[
         name: "consumer_waits_for_member",
         title: "a consumer waits, because it would take messages from another member",
         party: Application,
-        next: "This ends with the deployment. Otherwise give all members the same filter and kind of consumer.",
+        next: "This ends with the deployment. Give a canary that adds a tag its own group, and all other members the same filter and kind of consumer.",
     },
     Event {
         name: "members_exclude_each_other",

@@ -244,8 +244,9 @@ impl TopicConflicts {
                 "a consumer reads nothing, because it and another member would take each other's messages"
             );
         } else {
+            let hint = (claim.conflict == Conflict::Filter).then_some(CANARY_HINT);
             tracing::warn!(
-                event = "consumer_waits_for_member", %group, %topic, %member, reason,
+                event = "consumer_waits_for_member", %group, %topic, %member, reason, hint,
                 "a consumer waits, because it would take messages from another member"
             );
         }
@@ -267,5 +268,7 @@ impl Drop for Dispute<'_> {
     }
 }
 
+const CANARY_HINT: &str = "the wait lasts as long as both members run, so a canary that adds a tag needs its own \
+                           group: see docs/guide/deployments.md";
 /// How long a start waits for servers or members that do not respond. It covers one frozen member.
 const MAX_UNDECIDED: Duration = FORWARD_TIME.saturating_add(Duration::from_secs(2));
