@@ -363,7 +363,7 @@ impl<'a> Puller<'a> {
         let if_empty =
             if credit.is_trial() || expects_backlog_at_proxy { IfEmpty::Respond } else { IfEmpty::Hold };
         let claims = conflicts.claims_on(&queue.name);
-        let filter = claims.as_ref().map_or(&queue.topic().settings.filter, |claims| &claims.filter);
+        let filter = self.filter_with(claims.as_deref());
         if let Some(backlog) = backlog
             && claims.is_none()
             && self.may_pipeline(&target)
@@ -387,11 +387,20 @@ impl<'a> Puller<'a> {
             resets::read_after_outage(queue).await;
         }
         self.claims = conflicts.claims_on(&queue.name);
-        if !conflicts.allows_requests() || self.claims.as_ref().is_some_and(|it| it.filter != *filter) {
-            // The offset must not pass the messages that this pull has skipped.
+        if !conflicts.allows_requests() || self.filter_with(self.claims.as_deref()) != filter {
+            // The claims have changed. This pull may have skipped messages that another member wants, or
+            // returned some that an SQL filter rejects, which only the broker can tell.
             return StepEnd::Interrupted;
         }
         self.pull_ended(&target, asked, credit, result).await
+    }
+
+    /// The filter for a pull while the queue has these `claims`.
+    fn filter_with<'c>(&self, claims: Option<&'c Claims>) -> &'c MessageFilter
+    where
+        'a: 'c,
+    {
+        claims.map_or(&self.queue.topic().settings.filter, |claims| &claims.filter)
     }
 
     /// Acts on the `result` of a single pull.

@@ -160,3 +160,25 @@ async fn an_unknown_digest_alone_changes_no_pull() {
         pulls.iter().filter(|pull| text(pull, "topic") == "orders" && text(pull, "maxMsgNums") != "1");
     assert!(long_polls.all(|pull| text(pull, "subscription") == "A"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_sql_filter_holds_although_an_unfiltered_member_came_and_went_while_the_buffer_was_full() {
+    let cluster = Cluster::with(1, 0);
+    cluster.brokers().allows_skips = true;
+    cluster.brokers().responses = PullResponses::Apache;
+    // The model takes an expression for a tag.
+    store(&cluster, 0, &["a > 1"; 8]);
+    let builder = cluster.host().client().build().unwrap().group_consumer(GROUP).max_buffered(8);
+    let builder = builder.subscribe("orders", "sql: a > 1".parse().unwrap());
+    let member = started(builder.start(QueuePosition::Earliest)).await;
+    sleep(SECOND).await;
+    // Its id sorts last, so it gets no queue.
+    join(&cluster, "~java", popping("*"));
+    sleep(SECOND).await;
+    leave(&cluster);
+    // The next pull is sent while the claim lasts, and is held until after its end.
+    assert_eq!(ack_all(&member).await.len(), 8);
+    sleep(5 * SECOND).await;
+    store(&cluster, 0, &["rejected", "a > 1"]);
+    assert_eq!(ack_all(&member).await, [9]);
+}
