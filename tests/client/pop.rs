@@ -12,6 +12,7 @@ mod outcomes;
 mod prefetch;
 mod refusals;
 mod responses;
+mod restarts;
 mod run;
 mod scripted;
 mod shutdown;

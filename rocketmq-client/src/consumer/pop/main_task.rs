@@ -78,6 +78,7 @@ async fn add_sources(
 ) {
     let mut watcher = RouteWatcher::new(&poller.settler.routes, &poller.monitor);
     let mut running = HashSet::new();
+    let mut peak = 0;
     loop {
         let route = tokio::select! {
             route = watcher.next(&poller.window) => route,
@@ -89,9 +90,10 @@ async fn add_sources(
         };
         let new: Vec<_> =
             Source::all(&route, order).filter(|source| running.insert(source.clone())).collect();
-        // A broker that was closed for reading is still polled, and needs buffer capacity for that.
-        let is_listed = |source: &&Source| route.lists(&source.broker);
-        poller.window.set_requesters(running.iter().filter(is_listed).count());
+        // A held poll keeps its part of the buffer, so the parts must leave room for a broker that returns,
+        // even if its sources have ended. Brokers that are gone for good halve the parts at most.
+        peak = peak.max(running.len());
+        poller.window.set_requesters(peak.min(2 * running.len()));
         for source in new {
             let received =
                 poller.clone().run(source.clone(), poller.monitor.source(&source.broker), Arc::clone(starts));
