@@ -9,6 +9,7 @@ mod failed_batches;
 mod failed_messages;
 mod failure_bursts;
 mod held_messages;
+mod last_commits;
 mod leaving;
 mod load;
 mod lost_messages;

@@ -471,7 +471,8 @@ impl GroupConsumer {
     /// unlock its queues and leave the group.
     ///
     /// Handlers that are still running are cancelled 1 s before `bound` expires, or after three quarters of a
-    /// `bound` below 4 s.
+    /// `bound` below 4 s. Until that time, a last commit that times out gets one more attempt. The member
+    /// leaves its group meanwhile, so that its queues at other brokers do not wait.
     ///
     /// Keep [`run`](Self::run) or a `receive` loop going during the shutdown, so that the overtaken messages
     /// described at [`close`](Self::close) are processed. If nothing receives them for 1 s, they are left to

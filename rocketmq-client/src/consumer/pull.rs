@@ -423,7 +423,8 @@ impl PullConsumer {
     /// during one, the broker could list the consumer for two more minutes, and members would assign queues
     /// to it.
     ///
-    /// Handlers are cancelled as in [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown). Unlike
+    /// Handlers are cancelled, and a commit is repeated after a timeout, as in
+    /// [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown). Unlike
     /// [`Client::shutdown`](crate::Client::shutdown), this method does not wait for messages from
     /// [`receive`](Self::receive) that the application has not acked yet.
     ///
@@ -447,11 +448,13 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
     fetcher.close();
     async move {
         let end = async {
+            let began = Instant::now();
             if timeout(stop_time(bound), fetcher.deliveries.handlers.wait()).await.is_err() {
                 // Each handler's worker watches the queue's phase, and cancels the handler on release.
                 fetcher.update(|buffer| buffer.close(Phase::Released));
             }
-            tokio::join!(commit::commit_last(&fetcher), fetcher.deliveries.handlers.wait())
+            let retry_limit = stop_time(bound).saturating_sub(began.elapsed());
+            tokio::join!(commit::commit_last(&fetcher, retry_limit), fetcher.deliveries.handlers.wait())
         };
         drop(timeout(bound, end).await);
         warn_of_repeats(&fetcher);

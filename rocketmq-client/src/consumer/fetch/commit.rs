@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::PendingRequestOwner;
+use rocketmq_transport::{Certainty, PendingRequestOwner};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -243,8 +243,18 @@ pub(crate) fn withhold(
 
 /// Commits a closed consumer's offsets. Only the first call recommits unchanged offsets. Brokers are handled
 /// independently, so an unresponsive broker does not keep other results from being recorded.
-pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
+///
+/// A commit that times out gets one more attempt, which ends `retry_limit` after this call at the latest.
+pub(crate) fn commit_last(fetcher: &Arc<Fetcher>, retry_limit: Duration) -> BoxFuture<'_, ()> {
     boxed(async move {
+        let began = Instant::now();
+        let attempt = async |broker: Arc<str>, scope| {
+            resets::check(
+                fetcher.queues(|queue| *queue.name.broker() == *broker && may_overwrite(queue, scope)),
+            )
+            .await;
+            commit(fetcher, &broker, scope).await;
+        };
         let at_broker = async |broker: Arc<str>| {
             let signals = fetcher.broker(&broker);
             let mut recommit = signals.commit_lock.lock().await;
@@ -255,11 +265,12 @@ pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
                 }
                 FinalRecommit::Begun => Scope::Changed,
             };
-            resets::check(
-                fetcher.queues(|queue| *queue.name.broker() == *broker && may_overwrite(queue, scope)),
-            )
-            .await;
-            commit(fetcher, &broker, scope).await;
+            attempt(Arc::clone(&broker), scope).await;
+            let timed_out = fetcher.queues(|it| *it.name.broker() == *broker && it.stored.has_timed_out());
+            let time_left = retry_limit.saturating_sub(began.elapsed());
+            if !timed_out.is_empty() && !time_left.is_zero() {
+                drop(timeout(time_left, attempt(Arc::clone(&broker), Scope::Changed)).await);
+            }
         };
         join_all(brokers(fetcher).into_iter().map(at_broker)).await;
         fetcher.store.flush().await;
@@ -361,6 +372,12 @@ impl Commit {
                 Written::Failed(certainty, error) => {
                     state.stored.fail(certainty);
                     state.stored.record_error(error);
+                    // The proxy reports its own timeout as a status, which leaves the outcome unknown.
+                    if certainty == Certainty::Unknown
+                        || matches!(result, Err(OffsetError::DeadlineExpired(_)))
+                    {
+                        state.stored.record_timeout();
+                    }
                     if state.phase() >= Phase::Released && state.offset() != Some(*offset) {
                         // This commit started before the release, so it did not carry the final offset.
                         state.stored.allow_attempt();

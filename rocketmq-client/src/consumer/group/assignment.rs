@@ -33,6 +33,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
 };
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 pub(super) use self::pending::PendingQueue;
 use self::{
@@ -78,11 +79,14 @@ pub(super) struct BrokerAssignment {
     /// its locks.
     connection: Option<PendingRequestOwner>,
     next_renewal: Instant,
+    /// Keeps a closed member from leaving its group.
+    stays_in_group: Option<TaskTrackerToken>,
 }
 
 impl BrokerAssignment {
-    pub(super) fn new(member: Arc<Member>, broker: Arc<str>) -> Self {
+    pub(super) fn new(member: Arc<Member>, broker: Arc<str>, stays_in_group: TaskTrackerToken) -> Self {
         Self {
+            stays_in_group: Some(stays_in_group),
             locks: Locks::new(Arc::clone(&member), Arc::clone(&broker)),
             pending: BTreeMap::new(),
             owned: BTreeMap::new(),
@@ -118,6 +122,11 @@ impl BrokerAssignment {
                 }
                 if self.owned.is_empty() {
                     return self.locks.close().await;
+                }
+                if self.owned.values().all(|owned| owned.repeats_commit) {
+                    // The queues at other brokers have no owner until the member has left. These queues stay
+                    // locked until their commits end.
+                    self.stays_in_group.take();
                 }
             }
             self.locks.unlock().await;

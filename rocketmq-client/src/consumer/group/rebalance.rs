@@ -23,7 +23,10 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
 use super::{
     allocation::{merged_members, share, sorted_queues},
@@ -73,30 +76,37 @@ pub(super) async fn run(member: Arc<Member>) {
     // The member stays in the group until its queues are released, or the others could take them before the
     // last commits. It also keeps dividing, so that a member that joins meanwhile waits no longer than for
     // any other hand-over.
+    rebalancer.stays_in_group.close();
     loop {
         tokio::select! {
-            ended = rebalancer.assignment_tasks.join_next() => {
-                let Some(ended) = ended else { break };
-                joined(ended);
-            }
+            () = rebalancer.stays_in_group.wait() => break,
             Some(update) = received.recv() => rebalancer.apply(update, &mut received),
         }
     }
-    // The last commits have ended, so another member may now use the offset file of a broadcast.
-    member.close_file();
     // Dropping a `Server` cancels a token, upon which its membership task unregisters.
     let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<BTreeSet<_>>();
-    let mut has_left = true;
-    while let Some(ended) = rebalancer.memberships.join_next().await {
-        has_left &= match joined(ended) {
-            // A server that has left the routes may be gone for good, and no member asks that server for the
-            // list.
-            Some((peer, is_confirmed)) => is_confirmed || !listed.contains(&peer),
-            // The task was aborted, so nothing confirms the unregistration.
-            None => false,
-        };
-    }
-    member.state().has_left = has_left;
+    let release = async {
+        // Only a task that repeats a commit is still running.
+        while let Some(ended) = rebalancer.assignment_tasks.join_next().await {
+            joined(ended);
+        }
+        // The last commits have ended, so another member may now use the offset file of a broadcast.
+        member.close_file();
+    };
+    let leave = async {
+        let mut has_left = true;
+        while let Some(ended) = rebalancer.memberships.join_next().await {
+            has_left &= match joined(ended) {
+                // A server that has left the routes may be gone for good, and no member asks that server for
+                // the list.
+                Some((peer, is_confirmed)) => is_confirmed || !listed.contains(&peer),
+                // The task was aborted, so nothing confirms the unregistration.
+                None => false,
+            };
+        }
+        member.state().has_left = has_left;
+    };
+    tokio::join!(release, leave);
     member.fetcher.store.flush().await;
     // The handlers of released queues may still run. They no longer delay another member.
     member.fetcher.stopping.run_until_cancelled(member.fetcher.deliveries.handlers.wait()).await;
@@ -135,6 +145,8 @@ struct Rebalancer {
     assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
     /// The assignment task of each broker.
     assignment_tasks: JoinSet<()>,
+    /// Each assignment task has a token for as long as a closed member must stay in its group.
+    stays_in_group: TaskTracker,
 }
 
 /// What the member knows about one topic, and its share of that topic.
@@ -179,6 +191,7 @@ impl Rebalancer {
             memberships: JoinSet::new(),
             assignments: BTreeMap::new(),
             assignment_tasks: JoinSet::new(),
+            stays_in_group: TaskTracker::new(),
         }
     }
 
@@ -366,7 +379,11 @@ impl Rebalancer {
     fn send(&mut self, broker: Arc<str>, changes: Vec<Change>) {
         let assignment = self.assignments.entry(broker).or_insert_with_key(|broker| {
             let (sender, receiver) = mpsc::unbounded_channel();
-            let assignment = BrokerAssignment::new(Arc::clone(&self.member), Arc::clone(broker));
+            let assignment = BrokerAssignment::new(
+                Arc::clone(&self.member),
+                Arc::clone(broker),
+                self.stays_in_group.token(),
+            );
             self.assignment_tasks.spawn(boxed(assignment.run(receiver)));
             sender
         });

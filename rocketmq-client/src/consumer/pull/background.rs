@@ -76,9 +76,9 @@ pub(super) async fn run(shared: Arc<PullShared>) {
     fetcher.closing.run_until_cancelled(pull).await;
     fetcher.close();
     tasks.shutdown().await;
-    commit::commit_last(fetcher).await;
+    commit::commit_last(fetcher, Duration::ZERO).await;
     fetcher.deliveries.handlers.wait().await;
-    commit::commit_last(fetcher).await;
+    commit::commit_last(fetcher, Duration::ZERO).await;
 }
 
 async fn warn_of_dropped(fetcher: &Fetcher) {

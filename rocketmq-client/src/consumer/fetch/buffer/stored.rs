@@ -85,6 +85,8 @@ pub(crate) struct StoredOffset {
 
     /// Whether the last commit has failed, or could not be made.
     has_failed: bool,
+    /// Whether the last commit has failed because the broker did not respond in time.
+    has_timed_out: bool,
     /// The latest error of a commit, or of the read that must precede one, since the last confirmed commit.
     last_error: Option<Arc<str>>,
     /// The deadline for retrying a failed commit. Set once a hand-over is waiting only for that commit.
@@ -171,6 +173,7 @@ impl StoredOffset {
     /// `abandon`.
     pub(crate) fn send(&mut self, offset: i64) {
         self.in_flight = Some(SentCommit { offset, is_overtaken: false });
+        self.has_timed_out = false;
         self.confirmed = None;
         self.settled.take_if(|settled| *settled != offset);
         self.recommit = Recommit::Allowed;
@@ -345,7 +348,12 @@ impl StoredOffset {
         self.has_failed = true;
     }
 
-    /// Disregards the last failure, so that a newer offset gets its own attempt.
+    /// Records that the commit which has just failed got no response in time.
+    pub(crate) const fn record_timeout(&mut self) {
+        self.has_timed_out = true;
+    }
+
+    /// Disregards the last failure, so that the queue gets one more commit.
     pub(crate) const fn allow_attempt(&mut self) {
         self.has_failed = false;
     }
@@ -389,6 +397,10 @@ impl StoredOffset {
     /// expired deadline: at a slow broker, the commit may still be queued behind earlier requests.
     pub(crate) fn has_given_up(&self) -> bool {
         self.has_failed && self.retry_until.is_some_and(|until| until <= Instant::now())
+    }
+
+    pub(crate) const fn has_timed_out(&self) -> bool {
+        self.has_timed_out
     }
 
     pub(crate) fn last_error(&self) -> Option<Arc<str>> {

@@ -40,7 +40,7 @@ use super::release_hook::ReleaseHook;
 use crate::consumer::{
     delivery::receive::RECEIVER_WAIT,
     fetch::{
-        buffer::{Buffer, Leftovers, Phase, QueueState},
+        buffer::{Buffer, Leftovers, Phase, QueueState, Signal},
         fetcher::Queue,
     },
     group::member::Member,
@@ -66,6 +66,8 @@ pub(super) struct QueueOwnership {
     /// The call of `before_release`, if configured. It starts once the released queue's handlers have
     /// finished, or [`STOP_LIMIT`] after the release.
     hook: Option<ReleaseHook>,
+    /// Whether the last commit of a shutdown has timed out, and has been given one more attempt.
+    pub(super) repeats_commit: bool,
     progress: OffsetProgress,
 }
 
@@ -129,6 +131,7 @@ impl QueueOwnership {
             untaken: None,
             released_at: None,
             hook: None,
+            repeats_commit: false,
             progress: OffsetProgress { offset: None, at: Instant::now() },
         }
     }
@@ -285,6 +288,9 @@ impl QueueOwnership {
             // `before_release` is running in its own task, which signals its completion.
             return None;
         }
+        let has_shutdown_time = self.member.stop_at.borrow().is_some_and(|stop_at| now < stop_at);
+        // The rest of the shutdown's time is needed for the unlock.
+        let abandons_commit = self.repeats_commit && !has_shutdown_time;
         self.queue.fetcher.update(|buffer| {
             // The commit task enforces this limit itself, because it may retry without a gap in which this
             // task could remove the queue.
@@ -293,12 +299,21 @@ impl QueueOwnership {
             // A lost queue must not be committed, so it does not wait for a commit.
             let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
             let has_running_message = state.lifecycle.in_progress() > 0;
-            if state.stored.is_committing() {
+            if state.stored.is_committing() && !abandons_commit {
                 // The unlock must not overtake the commit.
                 return None;
             }
-            if lacks_commit && !state.stored.has_given_up() {
+            if lacks_commit && !state.stored.has_given_up() && !abandons_commit {
                 // The commit task will try again.
+                return None;
+            }
+            if lacks_commit && state.stored.has_timed_out() && has_shutdown_time && !self.repeats_commit {
+                // One timeout outlasts `COMMIT_LIMIT`, so a short stall of the broker would cost the commit.
+                self.repeats_commit = true;
+                buffer.update(self.queue.id, |state| {
+                    state.stored.allow_attempt();
+                    state.signal(Signal::CommitNow);
+                });
                 return None;
             }
             let commit_error = state.stored.last_error();
