@@ -4,6 +4,7 @@ pub(crate) mod batch_limits;
 mod commit_results;
 mod compacted_topics;
 mod conflicts;
+mod copy_compression;
 mod dead_letter_reasons;
 mod failed_batches;
 mod failed_messages;

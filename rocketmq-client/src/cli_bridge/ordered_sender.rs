@@ -256,10 +256,14 @@ impl Sending<'_> {
 
 /// A compressed version of `placed`, if that is a copy which a broker may have refused for its size.
 fn smaller_copy(placed: &PlacedMessage, end: &BatchEnd) -> Option<PlacedMessage> {
-    let kind = end.result.as_ref().err().filter(|error| error.is_permanent())?.kind();
-    let is_refused =
-        end.keys.len() == 1 && matches!(kind, SendErrorKind::Answer { code: code::MESSAGE_ILLEGAL, .. });
+    let is_refused = end.keys.len() == 1 && end.result.as_ref().is_err_and(may_be_too_large);
     (placed.is_copy && is_refused).then(|| placed.compressed(CompressionFormat::Zlib))?
+}
+
+/// Whether a broker has refused a message with the status that it also uses for one that is too large.
+#[must_use]
+pub fn may_be_too_large(error: &SendError) -> bool {
+    error.is_permanent() && matches!(error.kind(), SendErrorKind::Answer { code: code::MESSAGE_ILLEGAL, .. })
 }
 
 /// The most requests over which the messages without an order are spread at a time.

@@ -26,6 +26,8 @@ pub struct PlacedMessage {
     pub(super) is_copy: bool,
     /// The format of the body, if that is compressed.
     pub(super) compressed: Option<CompressionFormat>,
+    /// Whether the body is compressed only because brokers would not take it otherwise.
+    pub(super) is_forced: bool,
     pub(super) has_order: bool,
 }
 
@@ -39,7 +41,7 @@ impl PlacedMessage {
     /// A new message.
     #[must_use]
     pub const fn new(message: Message, queue: MessageQueue) -> Self {
-        Self { message, queue, is_copy: false, compressed: None, has_order: true }
+        Self { message, queue, is_copy: false, compressed: None, is_forced: false, has_order: true }
     }
 
     /// A copy of `original`. It has the stored body, if the consumer [has kept](keep_stored_bodies) that.
@@ -52,24 +54,30 @@ impl PlacedMessage {
                 compressed: Some(format),
                 ..Self::new(message.with_body(stored.bytes.clone()), queue)
             },
-            None => {
-                let if_too_large = Compression { min_bytes: MAX_BODY_BYTES + 1, ..Compression::default() };
-                Self::new(message, queue).restored(if_too_large)
-            }
+            None => Self::new(message, queue).restored(None),
         }
     }
 
     /// Marks the message as one of a backup, and compresses it as a producer with `compression` would.
+    /// Without that, it stays plain if brokers accept it so, since some gRPC consumers cannot read a
+    /// compressed body.
     #[must_use]
-    pub fn restored(self, compression: Compression) -> Self {
+    pub fn restored(self, compression: Option<Compression>) -> Self {
         let copy = Self { is_copy: true, ..self };
-        let changed = match copy.message.body().len() {
+        let forced = |placed: Self| Self { is_forced: compression.is_none(), ..placed };
+        let changed = match (copy.message.body().len(), compression) {
             // Version 4 stores an empty body, but version 5 fails on a request without one.
-            0 => copy.encoded(CompressionFormat::Zlib),
-            bytes if bytes >= compression.min_bytes => copy.compressed(compression.format),
+            (0, _) => copy.encoded(CompressionFormat::Zlib).map(forced),
+            (bytes, Some(it)) if bytes >= it.min_bytes => copy.compressed(it.format),
+            (bytes, _) if bytes > MAX_BODY_BYTES => copy.compressed(CompressionFormat::Zlib).map(forced),
             _ => None,
         };
         changed.unwrap_or(copy)
+    }
+
+    /// The format that plain copies beside this one may take.
+    fn shared_format(&self) -> Option<CompressionFormat> {
+        if self.is_forced { None } else { self.compressed }
     }
 
     /// Whether later messages must not be sent after this one has failed.
@@ -106,8 +114,8 @@ pub(super) fn unify_formats<'a>(messages: &[&'a PlacedMessage]) -> Vec<Cow<'a, P
     for run in messages.chunk_by(|one, next| one.compressed == next.compressed) {
         let is_short = run.len() < MIN_PLAIN_MESSAGES
             && run.iter().map(|placed| placed.message.body().len()).sum::<usize>() < MIN_PLAIN_BYTES;
-        let next = messages.get(unified.len() + run.len()).and_then(|next| next.compressed);
-        let format = next.or_else(|| unified.last()?.compressed).filter(|_| is_short);
+        let next = messages.get(unified.len() + run.len()).and_then(|next| next.shared_format());
+        let format = next.or_else(|| unified.last()?.shared_format()).filter(|_| is_short);
         unified.extend(run.iter().map(|&placed| {
             let encoded = format.filter(|_| placed.is_copy).and_then(|format| placed.encoded(format));
             encoded.map_or(Cow::Borrowed(placed), Cow::Owned)

@@ -1,4 +1,4 @@
-//! A copy keeps the compression of its original, and a restore compresses as Java's producers do.
+//! A copy keeps the compression of its original, and a restore compresses only if it is told to or has to.
 
 use rocketmq_client::{CompressionFormat, EmbeddedBroker, Message};
 use serde_json::json;
@@ -49,23 +49,39 @@ async fn a_copy_has_the_stored_bytes_and_mixed_sizes_share_requests() {
     }
 }
 
+/// Restores `bodies` to `target`, and returns how many are stored compressed.
+async fn restore(target: &EmbeddedBroker, bodies: &[String], options: &str) -> usize {
+    let line = |body| format!("{}\n", json!({ "msg_id": "1", "broker": "a", "queue_id": 0, "body": body }));
+    let command = format!("produce -n {} -t t --input json --file - {options}", target.namesrv());
+    let ended = rmq_with_input(&command, String::from_iter(bodies.iter().map(line)).as_bytes()).await;
+    assert_eq!((ended.code, target.stored_count("t")), (Some(0), bodies.len()), "{ended:?}");
+    target.stored("t").iter().filter(|it| it.sys_flag & 1 != 0).count()
+}
+
 #[tokio::test]
-async fn a_restore_compresses_from_four_kibibytes_and_other_lines_stay_as_they_are() {
-    for (id, option) in [(Some("1"), ""), (Some("1"), "--concurrency 2"), (None, "")] {
+async fn a_restore_compresses_only_on_request() {
+    // In a batch, small bodies take the format of the ten large ones beside them.
+    for (options, expected) in [
+        ("", 0..=0),
+        ("--concurrency 2", 0..=0),
+        ("--compress zlib", 10..=100),
+        ("--concurrency 2 --compress zlib", 10..=10),
+    ] {
         let target = one_queue().await;
-        let line = |body| match id {
-            Some(id) => format!("{}\n", json!({ "msg_id": id, "broker": "a", "queue_id": 0, "body": body })),
-            None => format!("{}\n", json!({ "body": body })),
-        };
-        let input = String::from_iter(bodies().into_iter().map(line));
-        let command = format!("produce -n {} -t t --input json --file - {option}", target.namesrv());
-        let ended = rmq_with_input(&command, input.as_bytes()).await;
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        let large = target.stored("t").iter().filter(|it| it.body.len() >= 4_096).count();
-        assert_eq!(large, if id.is_some() { 0 } else { 10 }, "{option}");
-        if option.is_empty() {
+        let compressed = restore(&target, &bodies(), options).await;
+        assert!(expected.contains(&compressed), "{options}: {compressed}");
+        if !options.contains("--concurrency") {
             assert!(struck(&target) <= 8, "{}", struck(&target));
             assert_readable(&target).await;
         }
+    }
+}
+
+#[tokio::test]
+async fn a_restore_compresses_a_body_that_is_too_large_or_empty_and_none_beside_it() {
+    for (options, bytes) in [("", 20_000), ("--concurrency 2", 20_000), ("", 0)] {
+        let target = EmbeddedBroker::builder().topic("t", 1).max_message_bytes(10_000).start().await.unwrap();
+        let bodies = [5_000, bytes, 5].map(|bytes| "x".repeat(bytes));
+        assert_eq!(restore(&target, &bodies, options).await, 1, "{options}, {bytes} bytes");
     }
 }

@@ -19,7 +19,7 @@ use crate::support::{
 
 const MESSAGES: usize = 3_000;
 
-/// Messages that are just too small to be compressed.
+/// Messages with plain bodies of 4,000 bytes.
 fn backlog(queues: u32, messages: usize) -> Cluster {
     let cluster = Cluster::with(queues, messages / queues as usize);
     cluster.brokers().log.iter_mut().for_each(|record| record.body = body_of(4_000));

@@ -8,6 +8,10 @@
 //! `HookUtils`).
 //!
 //! A copy keeps the message's id, flag, born time and attempt count. Its born host is the consumer.
+//!
+//! A copy is compressed only if its original was, or if a broker refuses it otherwise. Apache's proxy tells
+//! its gRPC consumers that every compressed body is gzip, and its Node.js client then cannot read the
+//! message.
 
 use std::{
     borrow::Cow,
@@ -38,16 +42,17 @@ use crate::{
         operation,
         produce::send::SendRequest,
         route::DEFAULT_TOPIC,
-        status::NO_SUCH_QUEUE,
+        status::{NO_SUCH_QUEUE, is_rejection},
     },
     runtime::{
+        futures::boxed,
         system::{spawn_blocking, unix_millis},
         tasks::joined,
     },
 };
 
 /// A message that is ready to be sent to any broker.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MessageCopy<'a> {
     message: &'a ReceivedMessage,
     /// The group and the topic both include the namespace.
@@ -94,7 +99,10 @@ impl<'a> MessageCopy<'a> {
         }
         let (body, sys_flag) = match message.stored_body() {
             Some(stored) => (stored.bytes.clone(), stored.sys_flag & COMPRESSION_BITS),
-            None => compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0)),
+            None if message.was_compressed() => {
+                compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0))
+            }
+            None => (message.body().clone(), 0),
         };
         let group = namespace.qualify(group);
         let original_topic = namespace.qualify(message.topic());
@@ -113,9 +121,29 @@ impl<'a> MessageCopy<'a> {
         Self { reason: reason.or(self.reason), ..self }
     }
 
-    /// Sends the copy to `broker`, which is at `peer`. It is sent again only if it is too large with its
-    /// reason.
+    /// Sends the copy to `broker`, which is at `peer`. It is sent again only if it may be too large: first
+    /// without its reason, and then with a compressed body.
     pub(crate) async fn send(
+        &self,
+        transport: &Transport,
+        broker: &Arc<str>,
+        peer: &Peer,
+        target: CopyTarget,
+        options: CallOptions,
+    ) -> Result<(), OperationError> {
+        let sent = self.send_body(transport, broker, peer, target, options).await;
+        if self.sys_flag == 0
+            && sent.as_ref().is_err_and(may_be_too_large)
+            && let Some((body, sys_flag)) = compressed(&self.body).await
+        {
+            let smaller = Self { body, sys_flag, ..self.clone() };
+            return boxed(smaller.send_body(transport, broker, peer, target, options)).await;
+        }
+        sent
+    }
+
+    /// Sends the body as it is. Omits the reason if that makes the copy too large.
+    async fn send_body(
         &self,
         transport: &Transport,
         broker: &Arc<str>,
@@ -126,11 +154,7 @@ impl<'a> MessageCopy<'a> {
         let mut reason = self.reason;
         loop {
             match self.send_once(transport, broker, peer, target, reason, options).await {
-                Err(error @ OperationError::Answer { code: code::MESSAGE_ILLEGAL, .. })
-                    if reason.is_some() && !is_locked_out(&error) =>
-                {
-                    reason = None;
-                }
+                Err(error) if reason.is_some() && may_be_too_large(&error) => reason = None,
                 sent => return sent,
             }
         }
@@ -235,8 +259,15 @@ pub(crate) fn is_locked_out(error: &OperationError) -> bool {
     matches!(error, OperationError::Answer { remark, .. } if remark.starts_with(LOCKED_OUT))
 }
 
-/// Compresses the body with the default compression settings, and returns it with its `sysFlag`.
-/// Uncompressed, it might exceed the brokers' size limit.
+/// Brokers have one status for a message that is too large, and for other invalid ones.
+fn may_be_too_large(error: &OperationError) -> bool {
+    matches!(error, OperationError::Answer { code: code::MESSAGE_ILLEGAL, .. })
+        && is_rejection(error)
+        && !is_locked_out(error)
+}
+
+/// Compresses the body with the default compression settings, and returns it with its `sysFlag`. `None` if it
+/// is too short for that, or does not get smaller.
 async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
     let Compression { format, min_bytes } = Compression::default();
     if body.len() < min_bytes {

@@ -5,10 +5,13 @@
 ///
 /// Use zlib if the topic has consumers in languages other than Rust and Java. Apache's Go client delivers
 /// LZ4 and Zstandard bodies still compressed, without an error, and its Python client aborts the process.
+///
+/// Do not compress for gRPC consumers. Apache's proxy tells them that every compressed body is gzip, so its
+/// Node.js client cannot read any of these formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CompressionFormat {
-    /// zlib with level 5, the default of the Java client. Every consumer reads it.
+    /// zlib with level 5, the default of the Java client. Apache's Java, Go and Python consumers read it.
     Zlib,
     /// LZ4, the fastest format, with the lowest compression ratio. Java consumers read it since version
     /// 4.9.4.

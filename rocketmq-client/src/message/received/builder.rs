@@ -46,6 +46,7 @@ impl ReceivedMessageBuilder {
             log_offset: 0,
             storage: Storage::OwnRecord,
             stored_body: None,
+            was_compressed: false,
             flag,
             born_timestamp: now,
             born_host: host,

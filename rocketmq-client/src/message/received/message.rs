@@ -11,7 +11,8 @@ use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
 use crate::message::{
-    id::OffsetMessageId, namespace::Namespace, properties, queue::MessageQueue, stored::StoredRecord,
+    compression::COMPRESSED, id::OffsetMessageId, namespace::Namespace, properties, queue::MessageQueue,
+    stored::StoredRecord,
 };
 
 /// A message that a consumer has received. Cheap to clone.
@@ -47,6 +48,8 @@ pub(super) struct Content {
     /// Set if the body cannot be read, and `body` is empty for that reason, or if the
     /// [`DecodeLimits`](super::decode::DecodeLimits) ask for it.
     pub(super) stored_body: Option<Arc<StoredBody>>,
+    /// Whether the broker stores the body compressed.
+    pub(super) was_compressed: bool,
     /// The broker-assigned id. It is built lazily, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
 }
@@ -92,6 +95,7 @@ impl Content {
             properties,
             body,
             stored_body: None,
+            was_compressed: record.sys_flag & COMPRESSED != 0,
             offset_message_id: OnceLock::new(),
         }
     }
@@ -113,6 +117,10 @@ impl ReceivedMessage {
             Arc::make_mut(&mut self.0).stored_body = Some(Arc::new(StoredBody { bytes, sys_flag }));
         }
         self
+    }
+
+    pub(crate) fn was_compressed(&self) -> bool {
+        self.0.was_compressed
     }
 
     pub(crate) fn stored_body(&self) -> Option<&StoredBody> {

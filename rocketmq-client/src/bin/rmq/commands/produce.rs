@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{EmbeddedBroker, UnconfirmedCommits, cli_bridge::OrderedSender};
+use rocketmq_client::{Compression, EmbeddedBroker, UnconfirmedCommits, cli_bridge::OrderedSender};
 use rocketmq_transport::ErrorChain;
 use tokio::{
     sync::Semaphore,
@@ -63,11 +63,10 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     let client = settings.client(embedded.as_ref())?;
     let producer = settings.producer(&client, settings.compression)?;
     producer.start().await.map_err(|error| CommandError::failed(ErrorChain::new(&error)))?;
-    let restore_compression = settings.compression.unwrap_or_default();
     let worker = Worker {
         producer: producer.clone(),
-        restore_compression,
-        restore_producer: settings.producer(&client, Some(restore_compression))?,
+        compression: settings.compression,
+        compressing_producer: settings.producer(&client, Some(Compression::default()))?,
         sender: OrderedSender::new(producer.clone(), Arc::clone(&settings.pattern.topic)),
         pattern: settings.pattern,
         options: settings.options,

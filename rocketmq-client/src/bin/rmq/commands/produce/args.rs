@@ -103,11 +103,11 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "N", conflicts_with_all = ["sharding_key", "queue", "delay", "delay_level", "transaction"])]
     pub(crate) priority: Option<u16>,
 
-    /// Compresses bodies of 4 KiB or more, if that makes them smaller [default: zlib for the lines of a
-    /// backup, otherwise none]
+    /// Compresses bodies of 4 KiB or more, if that makes them smaller [default: only the lines of a backup
+    /// that a broker would not take otherwise, with zlib]
     ///
     /// Go and Python consumers read only zlib: with lz4 or zstd, Go delivers the compressed bytes and Python
-    /// aborts.
+    /// aborts. Apache's Node.js client reads no compressed body.
     #[arg(long, value_enum, value_name = "FORMAT")]
     pub(crate) compress: Option<CompressArg>,
 

@@ -150,7 +150,7 @@ impl OrderedRun<'_> {
         let message = &placed.message;
         self.bytes += message.body().len() + message.properties().map(|(_, it)| it.len()).sum::<usize>();
         self.positions.push((position, message.body().len()));
-        self.messages.push(if is_copy { placed.restored(self.worker.restore_compression) } else { placed });
+        self.messages.push(if is_copy { placed.restored(self.worker.compression) } else { placed });
         if self.deadline.is_none() && input.can_stall() {
             self.deadline = Some(Instant::now() + LINGER);
         }

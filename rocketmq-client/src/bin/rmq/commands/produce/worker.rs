@@ -8,7 +8,8 @@ use std::{
 
 use rocketmq_client::{
     Compression, Message, MessageQueue, Producer, RouteErrorKind, SendError, SendErrorKind, SendOptions,
-    SendReceipt, SendStatus, cli_bridge::OrderedSender,
+    SendReceipt, SendStatus,
+    cli_bridge::{OrderedSender, may_be_too_large},
 };
 use rocketmq_transport::{Excerpt, Stage};
 use tokio::sync::Semaphore;
@@ -35,9 +36,10 @@ use crate::{
 /// A worker. All workers of a run share one value.
 pub(super) struct Worker {
     pub(super) producer: Producer,
-    /// How the messages of a backup are compressed, and a producer that does so.
-    pub(super) restore_compression: Compression,
-    pub(super) restore_producer: Producer,
+    /// The compression that the user has asked for.
+    pub(super) compression: Option<Compression>,
+    /// Sends a message of a backup again after a broker has refused it plain.
+    pub(super) compressing_producer: Producer,
     pub(super) pattern: MessagePattern,
     pub(super) options: SendOptions,
     /// How the transaction of each message ends. `None` if the messages are in no transaction.
@@ -128,7 +130,6 @@ impl Worker {
         queue: Option<MessageQueue>,
         is_copy: bool,
     ) -> bool {
-        let producer = if is_copy { &self.restore_producer } else { &self.producer };
         let mut options = self.options.clone();
         options.queue = queue.or(options.queue);
         let bytes = message.body().len();
@@ -143,11 +144,15 @@ impl Worker {
         }
         match self.mode {
             SendMode::Acknowledged => {
-                let ended = producer.send_with(message, options).await;
+                let ended = if is_copy {
+                    self.send_copy(message, options).await
+                } else {
+                    self.producer.send_with(message, options).await
+                };
                 self.report_send(seq, bytes, &ended);
                 ended.is_ok()
             }
-            SendMode::Oneway => match producer.send_oneway(message).await {
+            SendMode::Oneway => match self.producer.send_oneway(message).await {
                 Ok(receipt) if !report.lists_all() => {
                     report.add_success(bytes, receipt.stage_clock().elapsed());
                     true
@@ -158,6 +163,20 @@ impl Worker {
                     ended.is_ok()
                 }
             },
+        }
+    }
+
+    /// Sends a message of a backup. Its original may have been stored compressed, so it is compressed if the
+    /// broker may have refused it for its size.
+    async fn send_copy(&self, message: Message, options: SendOptions) -> Result<SendReceipt, SendError> {
+        if self.compression.is_some() || message.body().len() < Compression::default().min_bytes {
+            return self.producer.send_with(message, options).await;
+        }
+        match self.producer.send_with(message.clone(), options.clone()).await {
+            Err(error) if may_be_too_large(&error) => {
+                self.compressing_producer.send_with(message, options).await
+            }
+            ended => ended,
         }
     }
 
