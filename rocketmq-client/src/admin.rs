@@ -27,7 +27,7 @@ mod stranded;
 mod topic_broker;
 mod topic_offsets;
 mod topic_options;
-mod topics;
+pub(crate) mod topics;
 
 pub use self::{
     brokers::BrokerSelection,

@@ -12,6 +12,7 @@ pub mod retries;
 mod running_members;
 mod scan;
 pub mod table;
+pub mod templates;
 pub mod wrap;
 
 pub use std::sync::MutexGuard;

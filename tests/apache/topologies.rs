@@ -1,6 +1,8 @@
 //! Proxies, replicas, static topics, and servers that fail or move.
 
 mod absent;
+#[cfg(feature = "slow")]
+mod copied_settings;
 mod copies;
 mod failing;
 #[cfg(feature = "slow")]

@@ -94,7 +94,7 @@ impl AdminError {
     }
 
     /// Turns a broker's rejection or undecodable response into `Ok(None)`. Other errors are passed on.
-    pub(super) fn unless_answered<T>(self) -> Result<Option<T>, Self> {
+    pub(crate) fn unless_answered<T>(self) -> Result<Option<T>, Self> {
         use OperationError::{Answer, Unreadable};
         match &self {
             Self::Broker(failure) if matches!(failure.error(), Answer { .. } | Unreadable { .. }) => Ok(None),

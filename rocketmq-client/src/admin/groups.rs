@@ -226,23 +226,29 @@ impl GroupWrite<'_> {
             .change
             .apply(SubscriptionGroup { group_name: self.name.into(), ..current.unwrap_or_default() });
         if let Some(queues) = self.change.retry_queues {
-            self.enlarge_retry_topic(broker, queues).await?;
+            enlarge_retry_topic(broker, self.name, &self.retry_topic, queues).await?;
         }
         broker.call_with_body(&CreateGroup, settings.to_json()).await?;
         Ok(GroupUpdate { before, after: GroupOptions::of(&settings) })
     }
+}
 
-    /// Never removes queues, which may have messages.
-    async fn enlarge_retry_topic(&self, broker: &BrokerCaller, queues: u32) -> Result<(), AdminError> {
-        let known = self.retry_topic.iter().find(|topic| *topic.name == *broker.name);
-        let Some(known) = known.filter(|topic| topic.read_queues < queues) else { return Ok(()) };
-        let topic = format!("{RETRY_PREFIX}{}", self.name);
-        let queues = queues.max(known.write_queues).try_into().unwrap_or(i32::MAX);
-        let config = broker.topic_config(&topic).await.or_else(AdminError::unless_answered)?;
-        let mut config = config.unwrap_or_else(|| new_topic(&topic, queues));
-        (config.read_queue_nums, config.write_queue_nums) = (queues, queues);
-        broker.write_topic(&config, None).await
-    }
+/// Gives the retry topic of `group`, which has this `route`, at least `queues` at `broker`. The name includes
+/// the namespace. Never removes queues, which may have messages.
+pub(crate) async fn enlarge_retry_topic(
+    broker: &BrokerCaller,
+    group: &str,
+    route: &[TopicBroker],
+    queues: u32,
+) -> Result<(), AdminError> {
+    let known = route.iter().find(|topic| *topic.name == *broker.name);
+    let Some(known) = known.filter(|topic| topic.read_queues < queues) else { return Ok(()) };
+    let topic = format!("{RETRY_PREFIX}{group}");
+    let queues = queues.max(known.write_queues).try_into().unwrap_or(i32::MAX);
+    let config = broker.topic_config(&topic).await.or_else(AdminError::unless_answered)?;
+    let mut config = config.unwrap_or_else(|| new_topic(&topic, queues));
+    (config.read_queue_nums, config.write_queue_nums) = (queues, queues);
+    broker.write_topic(&config, None).await
 }
 
 /// The groups of `broker`, or `only` those with these names, which include the namespace.

@@ -178,11 +178,11 @@ impl BrokerCaller {
         }
     }
 
-    fn lacks_topic(&self, topic: &str) -> AdminError {
+    pub(crate) fn lacks_topic(&self, topic: &str) -> AdminError {
         AdminError::TopicNotFound(format!("{topic} at broker {}", Excerpt::name(&self.name)))
     }
 
-    async fn has_topic(&self, topic: &str) -> Result<bool, AdminError> {
+    pub(crate) async fn has_topic(&self, topic: &str) -> Result<bool, AdminError> {
         let error = match self.topic_config(topic).await {
             Ok(config) => return Ok(config.is_some()),
             Err(error) => error,
@@ -196,11 +196,12 @@ impl BrokerCaller {
         Ok(route.iter().any(|known| *known.name == *self.name))
     }
 
-    /// Replaces all settings of a topic but its attributes, of which only `message_type` is changed.
-    pub(super) async fn write_topic(
+    /// Replaces all settings of a topic but its attributes. `attributes` lists changes to those, such as
+    /// `+message.type=FIFO`.
+    pub(crate) async fn write_topic(
         &self,
         config: &TopicConfigBody,
-        message_type: Option<TopicMessageType>,
+        attributes: Option<&str>,
     ) -> Result<(), AdminError> {
         let request = CreateTopic {
             topic: config.topic_name.as_str().into(),
@@ -210,7 +211,7 @@ impl BrokerCaller {
             perm: config.perm,
             sys_flag: config.topic_sys_flag,
             order: config.order,
-            attributes: message_type.map(|message_type| message_type.attribute().into()),
+            attributes: attributes.map(Into::into),
         };
         self.call(&request).await
     }
@@ -239,7 +240,7 @@ impl BrokerCaller {
         let closed =
             after.readable_queues()..before.map_or(0, TopicSettings::readable_queues).min(after.read_queues);
         let unreadable = self.count_stored(topic, closed, config.is_compacted()).await.ok();
-        self.write_topic(&config, message_type).await?;
+        self.write_topic(&config, message_type.map(TopicMessageType::attribute)).await?;
         if unreadable != Some(0) {
             tracing::warn!(
                 event = "queues_closed_for_reading", broker = %Excerpt::name(&self.name), topic,
@@ -296,7 +297,7 @@ impl BrokerCaller {
 }
 
 /// The settings of a topic that can be read and written.
-pub(super) fn new_topic(topic: &str, queues: i32) -> TopicConfigBody {
+pub(crate) fn new_topic(topic: &str, queues: i32) -> TopicConfigBody {
     TopicConfigBody {
         topic_name: topic.to_owned(),
         read_queue_nums: queues,

@@ -202,7 +202,12 @@ impl Cluster {
         self.create_topic_with(topic, queues, &format!("+message.type={message_type}"))
     }
 
-    fn create_topic_with(&self, topic: &str, queues: u32, attributes: &str) -> Result<(), HarnessError> {
+    /// Creates a topic with `attributes`, such as `+message.type=FIFO,+reserve.time=48`.
+    ///
+    /// # Errors
+    ///
+    /// As [`create_topic`](Self::create_topic).
+    pub fn create_topic_with(&self, topic: &str, queues: u32, attributes: &str) -> Result<(), HarnessError> {
         let count = queues.to_string();
         let fields = [
             ("topic", topic),

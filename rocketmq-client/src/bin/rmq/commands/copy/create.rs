@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
-use rocketmq_client::{AdminError, BrokerSelection, GroupOptions, TopicBroker, TopicOptions};
+use rocketmq_client::{
+    BrokerSelection, TopicBroker,
+    cli_bridge::{
+        copies::qualified,
+        templates::{GroupTemplate, TopicTemplate},
+    },
+};
 use rocketmq_transport::Excerpt;
 use tokio::time::{Instant, sleep};
 
@@ -29,14 +35,24 @@ pub(super) async fn missing(
     };
     let mut untyped = Vec::new();
     for (original, name) in originals.iter().zip(&to.topics) {
-        let mut shares = divide(original.write_queues(), &brokers);
-        if let Some(route) = routes.get(name.as_str()) {
+        let route = routes.get(name.as_str());
+        if route.is_some_and(|route| !may_be_unfinished(original, &route.entries, &brokers)) {
+            continue;
+        }
+        let template =
+            TopicTemplate::read(&from.admin, original.name).await.map_err(|error| from.failed(error))?;
+        let mut shares = match template.message_type() {
+            Some("PRIORITY") => replicate(original, &brokers),
+            _ => divide(original.write_queues(), &brokers),
+        };
+        if let Some(route) = route {
             if !is_unfinished(to, name, &route.entries, &shares).await {
                 continue;
             }
             shares.retain(|(broker, _)| route.entries.iter().all(|it| it.name != **broker));
         }
-        if !create_topic(original, to, name, &shares).await? {
+        create_topic(&template, to, name, &shares).await?;
+        if template.message_type().is_none() {
             untyped.push(name.as_str());
         }
         warn_of_progress(original, &args.group).await;
@@ -50,12 +66,16 @@ pub(super) async fn missing(
     }
     let of_source =
         BTreeSet::from_iter(originals.iter().flat_map(|topic| &topic.brokers).map(|it| it.name.clone()));
-    create_group(from, &args.group, GroupOptions::default(), of_source.into_iter().collect()).await?;
+    create_group(from, &args.group, &GroupTemplate::default(), of_source.into_iter().collect()).await?;
+    let named = BrokerSelection::Named(from.expected.to_vec());
     for group in &args.groups {
+        let read = GroupTemplate::read(&from.admin, group, &named).await;
         // The checks before the move report a group that the source does not have.
-        if let Some(options) = group_options(from, group).await? {
-            create_group(to, group, options, brokers.clone()).await?;
+        let Some(mut template) = read.map_err(|error| from.failed(error))? else { continue };
+        for (original, name) in originals.iter().zip(&to.topics) {
+            template.rename_topic(&qualified(from.client, original.name), &qualified(to.client, name));
         }
+        create_group(to, group, &template, brokers.clone()).await?;
     }
     Ok(())
 }
@@ -84,52 +104,63 @@ fn divide(total: u32, brokers: &[String]) -> Vec<Share<'_>> {
         .collect()
 }
 
-/// Whether an earlier run has created the topic at only some brokers. More queues would move the keys of a
-/// topic that is in use, so it must never have had a message.
-async fn is_unfinished(to: &Cluster<'_>, topic: &str, route: &[TopicBroker], shares: &[Share<'_>]) -> bool {
+/// Gives each of `brokers` as many queues as a broker of the `original` has. In a priority topic, the id of a
+/// queue is its priority, so fewer queues would merge priorities.
+fn replicate<'a>(original: &Topic<'_>, brokers: &'a [String]) -> Vec<Share<'a>> {
+    let queues = original.brokers.iter().map(|it| it.write_queues).max().unwrap_or(1);
+    let queues = NonZeroU16::new(queues.try_into().unwrap_or(u16::MAX)).unwrap_or(NonZeroU16::MIN);
+    brokers.iter().map(|broker| (broker, queues)).collect()
+}
+
+/// Whether `route` is a part of what a run would create for some type of topic. This takes no request.
+fn may_be_unfinished(original: &Topic<'_>, route: &[TopicBroker], brokers: &[String]) -> bool {
+    is_part(route, &divide(original.write_queues(), brokers)) || is_part(route, &replicate(original, brokers))
+}
+
+/// Whether `route` has some of the `shares`, but not all, and nothing else.
+fn is_part(route: &[TopicBroker], shares: &[Share<'_>]) -> bool {
     let is_share = |it: &TopicBroker| {
         shares
             .iter()
             .any(|(broker, queues)| **broker == it.name && u32::from(queues.get()) == it.write_queues)
     };
-    if route.len() == shares.len() || !route.iter().all(is_share) {
+    route.len() != shares.len() && route.iter().all(is_share)
+}
+
+/// Whether an earlier run has created the topic at only some brokers. More queues would move the keys of a
+/// topic that is in use, so it must never have had a message.
+async fn is_unfinished(to: &Cluster<'_>, topic: &str, route: &[TopicBroker], shares: &[Share<'_>]) -> bool {
+    if !is_part(route, shares) {
         return false;
     }
     let Ok(queues) = to.offsets.queues(topic).await else { return false };
     !queues.is_empty() && to.offsets.latest(queues).await.iter().all(|(_, end)| matches!(end, Ok(0)))
 }
 
-/// Creates `topic` like the `original`, and waits for its route. Returns whether it has a message type.
+/// Creates `topic`, and waits for its route.
 async fn create_topic(
-    original: &Topic<'_>,
+    template: &TopicTemplate,
     to: &Cluster<'_>,
     topic: &str,
     shares: &[Share<'_>],
-) -> Result<bool, CommandError> {
-    let from = original.cluster;
-    let outcomes = from.admin.topic_settings(original.name).await.map_err(|error| from.failed(error))?;
-    let settings: Result<Vec<_>, _> = outcomes.into_iter().map(|outcome| outcome.result).collect();
-    let settings = settings.map_err(|error| from.failed(error))?;
-    let message_type = settings.iter().find_map(|it| it.message_type);
+) -> Result<(), CommandError> {
+    let mut lacking = BTreeSet::new();
     for (broker, queues) in shares {
-        let mut options = TopicOptions::from(*queues);
-        options.message_type = message_type;
-        let selection = BrokerSelection::Named(vec![(*broker).clone()]);
-        to.admin.create_topic(topic, options, &selection).await.map_err(|error| to.failed(error))?;
+        let created = template.create(&to.admin, topic, broker, *queues).await;
+        let failed = |error| to.failed(format_args!("the topic {topic} cannot be created: {error}"));
+        lacking.extend(created.map_err(failed)?);
     }
     let list = Vec::from_iter(
         shares.iter().map(|(broker, queues)| format!("{queues} at {}", Excerpt::name(broker))),
     );
     stderr::print(&format!("created the topic {topic}, with these queues: {}", list.join(", ")));
-    if settings.iter().any(|it| it.is_compacted || it.is_ordered) {
-        stderr::print(&format!("warning: the compaction and the order flag of {topic} are not copied"));
-    }
+    warn_of_settings("topic", topic, &lacking);
     // The wait also keeps the next topic from hiding this one from the name servers.
     let began = Instant::now();
     loop {
         let route = to.admin.route(topic).await.unwrap_or_default();
         if shares.iter().all(|(broker, _)| route.iter().any(|it| it.name == **broker)) {
-            return Ok(message_type.is_some());
+            return Ok(());
         }
         if began.elapsed() > to.max_outage.max(to.timeout) {
             return Err(
@@ -140,32 +171,31 @@ async fn create_topic(
     }
 }
 
-/// The settings of `group`, if the cluster has it. Changed ones win over the defaults, which a broker has if
-/// it has created the group by itself.
-async fn group_options(from: &Cluster<'_>, group: &str) -> Result<Option<GroupOptions>, CommandError> {
-    let found = match from.admin.describe_group(group).await {
-        Err(AdminError::GroupNotFound(_)) => return Ok(None),
-        found => found.map_err(|error| from.failed(error))?,
-    };
-    let mut changed = None;
-    for outcome in
-        found.brokers.into_iter().filter(|it| from.expected.iter().any(|name| **name == *it.broker))
-    {
-        let options = outcome.result.map_err(|error| from.failed(error))?.options;
-        changed = changed.or(options.filter(|it| *it != GroupOptions::default()));
-    }
-    Ok(Some(changed.unwrap_or_default()))
-}
-
 async fn create_group(
     cluster: &Cluster<'_>,
     group: &str,
-    options: GroupOptions,
+    template: &GroupTemplate,
     brokers: Vec<String>,
 ) -> Result<(), CommandError> {
-    let outcomes = cluster.admin.create_group(group, options, &BrokerSelection::Named(brokers)).await;
-    let created = outcomes.and_then(|outcomes| outcomes.into_iter().try_for_each(|outcome| outcome.result));
-    created.map_err(|error| cluster.failed(format_args!("the group {group} cannot be created: {error}")))
+    let failed = |error| cluster.failed(format_args!("the group {group} cannot be created: {error}"));
+    let outcomes = template.create(&cluster.admin, group, &BrokerSelection::Named(brokers)).await;
+    let mut lacking = BTreeSet::new();
+    for outcome in outcomes.map_err(failed)? {
+        lacking.extend(outcome.result.map_err(failed)?);
+    }
+    warn_of_settings("group", group, &lacking);
+    Ok(())
+}
+
+/// Names the settings that a new topic or group is `lacking`. `kind` says which of the two it is.
+fn warn_of_settings(kind: &str, name: &str, lacking: &BTreeSet<String>) {
+    if !lacking.is_empty() {
+        let list = Vec::from_iter(lacking.iter().map(|setting| Excerpt::text(setting).to_string()));
+        stderr::print(&format!(
+            "warning: the target does not keep these settings of the {kind} {name}: {}",
+            list.join(", ")
+        ));
+    }
 }
 
 const ROUTE_INTERVAL: Duration = Duration::from_millis(200);
