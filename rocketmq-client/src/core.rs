@@ -20,7 +20,9 @@ use self::{
     inbound::{
         BrokerRequests,
         replies::PendingReplies,
-        transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
+        transaction_checks::{
+            CheckFunction, Decisions, TransactionChecker, TransactionCheckers, UndecidedLog,
+        },
     },
     registration::{
         Registrar, Registration, group_members::GroupMembers, members::ClientMember,
@@ -182,6 +184,7 @@ impl ClientCore {
             trace: self.trace.clone(),
             check,
             decisions: Decisions::default(),
+            undecided: UndecidedLog::new(Arc::clone(member.group()), self.tasks.clone()),
         })
     }
 

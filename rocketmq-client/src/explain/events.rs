@@ -620,6 +620,14 @@ pub const EVENTS: &[Event] = &[
                them. It discards a message that is still undecided after its final check.",
     },
     Event {
+        name: "transaction_undecided",
+        title: "the checker leaves a transaction undecided",
+        party: Application,
+        next: "Repair what the checker depends on, such as its database, before the broker's last check: by \
+               default the 15th, after about seven minutes. `rmq message track --topic TOPIC --id ID` shows \
+               whether the message was discarded.",
+    },
+    Event {
         name: "transaction_commits_forgotten",
         title: "too many transaction commits are unconfirmed",
         party: AnyOf(&[Broker, Network]),

@@ -58,8 +58,14 @@ impl Proxy {
     }
 
     async fn check(&self, id: &str, sys_flag: i32, body: &[u8]) {
+        self.check_with(id, sys_flag, body, "").await;
+    }
+
+    /// Sends a check whose message has further encoded `properties`.
+    async fn check_with(&self, id: &str, sys_flag: i32, body: &[u8], properties: &str) {
         let header = Pairs([("msgId", id), ("tranStateTableOffset", "1"), ("commitLogOffset", "2")]);
-        let body = record(1, sys_flag, body, &format!("UNIQ_KEY\u{1}{id}\u{2}PGROUP\u{1}shop\u{2}")).into();
+        let properties = format!("UNIQ_KEY\u{1}{id}\u{2}PGROUP\u{1}shop\u{2}{properties}");
+        let body = record(1, sys_flag, body, &properties).into();
         let request = Request { code: CHECK, header: &header, body };
         let client = lock(&self.client).clone().expect("a connection");
         while !client.notify(&request) {
@@ -140,6 +146,62 @@ async fn every_check_of_a_burst_reaches_a_slow_checker_and_is_answered() {
     }
     sleep(21 * SECOND).await;
     assert_eq!(lock(&proxy.answers).len(), 600);
+}
+
+/// A started producer whose checker commits a message with the body `decided`, and decides no other.
+async fn undecided_checker(proxy: &Proxy) -> Producer {
+    let producer = proxy.producer().transaction_checker(async |message| match &message.body()[..] {
+        b"decided" => TransactionState::Commit,
+        _ => TransactionState::Unknown,
+    });
+    let producer = producer.build().expect("valid settings");
+    producer.start().await.expect("a route");
+    producer
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactions_that_stay_undecided_get_a_few_warnings_that_count_them_all() {
+    let (log, proxy) = (LogSink::install(), Proxy::default());
+    let _producer = undecided_checker(&proxy).await;
+    for round in 1..=3 {
+        assert!(log.with_event("transaction_undecided").is_empty(), "before round {round}");
+        for id in 0..40 {
+            proxy.check(&id.to_string(), 0, b"apples").await;
+        }
+        sleep(30 * SECOND).await;
+    }
+    let lines = log.with_event("transaction_undecided");
+    let counted: u32 =
+        lines.iter().map(|line| line.fields.get("folded").map_or(1, |it| it.parse().unwrap())).sum();
+    assert_eq!((lines.len(), counted), (4, 40), "{lines:?}");
+    assert_eq!([&lines[0].fields["group"], &lines[0].fields["checks"]], ["shop", "3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn checks_that_went_to_other_producers_count_for_an_undecided_transaction() {
+    let (log, proxy) = (LogSink::install(), Proxy::default());
+    let _producer = undecided_checker(&proxy).await;
+    for (id, checks) in [("early", 2), ("late", 9)] {
+        proxy.check_with(id, 0, b"apples", &format!("TRANSACTION_CHECK_TIMES\u{1}{checks}\u{2}")).await;
+    }
+    sleep(30 * SECOND).await;
+    let [line] = &log.with_event("transaction_undecided")[..] else { panic!("{:?}", log.lines()) };
+    assert_eq!([&line.fields["message_id"], &line.fields["checks"]], ["late", "9"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_is_open_or_gets_decided_has_no_warning() {
+    let (log, proxy) = (LogSink::install(), Proxy::default());
+    let producer = undecided_checker(&proxy).await;
+    let (open, _transaction) = begin(&producer, message()).await;
+    for (round, body) in (1..).zip(["apples", "apples", "decided", "decided"]) {
+        let checks = format!("TRANSACTION_CHECK_TIMES\u{1}{round}\u{2}");
+        proxy.check_with(&open, 0, b"apples", &checks).await;
+        proxy.check_with("slow", 0, body.as_bytes(), &checks).await;
+        sleep(30 * SECOND).await;
+    }
+    assert_eq!(lock(&proxy.answers).len(), 2);
+    assert!(log.with_event("transaction_undecided").is_empty(), "{:?}", log.lines());
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 //! checks.
 
 mod ended;
+mod undecided;
 
 use std::{
     collections::HashMap,
@@ -25,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::ended::EndedTransactions;
 pub use self::ended::UnconfirmedCommits;
+pub(crate) use self::undecided::UndecidedLog;
 use crate::{
     cluster::routes::Routes,
     core::{
@@ -57,7 +59,8 @@ pub enum TransactionState {
     Commit,
     /// The transaction rolled back, so its message must never be delivered.
     Rollback,
-    /// The transaction is still undecided. The broker checks again later.
+    /// The transaction is still undecided. The broker checks again later, and discards the message after its
+    /// last check. From the third check on, this answer logs the warning `transaction_undecided`.
     Unknown,
 }
 
@@ -75,6 +78,7 @@ pub(crate) struct TransactionChecker {
     /// The callback for transactions whose decision the producer does not remember.
     pub(crate) check: Option<CheckFunction>,
     pub(crate) decisions: Decisions,
+    pub(crate) undecided: Arc<UndecidedLog>,
 }
 
 /// A transaction that its producer has begun, and has not yet committed, rolled back or dropped. Checks for
@@ -214,13 +218,17 @@ impl TransactionCheckers {
         let state = tokio::select! {
             biased;
             state = check(message.clone()) => state,
-            () = checker.member.stopped() => TransactionState::Unknown,
+            () = checker.member.stopped() => return Ok(()),
         };
         let decision = match state {
             TransactionState::Commit => EndTransaction::COMMIT,
             TransactionState::Rollback => EndTransaction::ROLLBACK,
-            TransactionState::Unknown => return Ok(()),
+            TransactionState::Unknown => {
+                checker.undecided.record(&message);
+                return Ok(());
+            }
         };
+        checker.undecided.forget(&message);
         boxed(checker.answer(broker, header, decision, &message)).await;
         Ok(())
     }
