@@ -4,6 +4,8 @@ mod absent;
 #[cfg(feature = "slow")]
 mod copied_settings;
 mod copies;
+#[cfg(feature = "slow")]
+mod deleted;
 mod failing;
 #[cfg(feature = "slow")]
 pub(crate) mod failover;

@@ -8,6 +8,7 @@ use super::{
     error::AdminError,
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
+    topic_broker::TopicBroker,
 };
 use crate::{
     compatibility::Feature,
@@ -37,6 +38,9 @@ pub struct QueueRange {
 pub struct TopicDeletion {
     /// The outcome for each of the topic's brokers, ordered by name.
     pub brokers: Vec<BrokerOutcome<()>>,
+    /// The replicas that were asked to delete the topic, and have not confirmed it. They may keep its
+    /// messages: see [`Admin::delete_topic`].
+    pub replica_failures: Vec<PeerFailure>,
     /// The name servers that were asked to delete the route, and have not confirmed it.
     pub name_server_failures: Vec<PeerFailure>,
 }
@@ -67,10 +71,16 @@ impl Admin {
             .await)
     }
 
-    /// Deletes `topic` and its messages on all of its masters, in all clusters.
+    /// Deletes `topic` and its messages on all of its brokers, in all clusters.
     ///
     /// The route is only deleted from the name servers once every master has confirmed, so a partly failed
-    /// call can be retried.
+    /// call can be retried. A replica is asked once its master has confirmed, and has a timeout of its own.
+    ///
+    /// **A replica that keeps the messages serves them in place of those of a new topic with the same name.**
+    /// That applies to one that is down, and to all of version 4, which refuse the request. A failure is
+    /// logged as `topic_kept_at_replica`, and listed in [`TopicDeletion::replica_failures`]. Before you
+    /// create the topic again, wait a minute and run `mqadmin cleanUnusedTopic` at that replica. It removes
+    /// the messages of every topic that the replica does not know.
     ///
     /// A broker that is down and has left the route keeps the topic, and one with `autoCreateTopicEnable`
     /// creates it again at the next send. Brokers before 5.0 keep the offsets of consumer groups.
@@ -116,21 +126,58 @@ impl Admin {
         } else if !others.is_empty() {
             self.require_cluster_deletion(&route.failures, deadline).await?;
         }
-        let targets = selected.into_iter().map(Target::from).collect();
+        let targets = selected.iter().copied().map(Target::from).collect();
         let topic = &*self.qualify(topic);
         let brokers = self.fan_out(targets, deadline, |broker| delete_at(broker, topic)).await;
-        let mut name_server_failures = Vec::new();
-        if brokers.iter().all(|outcome| outcome.result.is_ok()) {
-            let servers = self.client.routes.name_servers().current();
-            let request = DeleteRoute { topic: topic.into(), cluster: cluster.map(Into::into) };
-            let (peers, responses): (Vec<_>, Vec<_>) =
-                self.send_to_all(&servers, request, deadline).into_iter().unzip();
-            for (response, peer) in join_all(responses).await.into_iter().zip(peers) {
-                name_server_failures
-                    .extend(response.err().map(|error| PeerFailure::name_server(peer, error)));
+        // A replica copies its master's topics, so it would get the topic back from a master that has it.
+        let confirmed = selected.into_iter().zip(&brokers).filter(|(_, outcome)| outcome.result.is_ok());
+        let confirmed = Vec::from_iter(confirmed.map(|(broker, _)| broker));
+        let is_gone = confirmed.len() == brokers.len();
+        let (replica_failures, name_server_failures) =
+            tokio::join!(self.delete_at_replicas(topic, &confirmed), async {
+                if is_gone { self.delete_route(topic, cluster, deadline).await } else { Vec::new() }
+            });
+        Ok(TopicDeletion { brokers, replica_failures, name_server_failures })
+    }
+
+    /// Deletes `topic`, whose name includes the namespace, at the replicas of `brokers`. A replica does not
+    /// copy the deletion of messages from its master.
+    async fn delete_at_replicas(&self, topic: &str, brokers: &[&TopicBroker]) -> Vec<PeerFailure> {
+        let mut replicas = Vec::new();
+        for &broker in brokers {
+            let at = |address: &String| Target { address: Some(address.clone()), ..broker.into() };
+            replicas.extend(broker.replicas.iter().map(at));
+        }
+        let deadline = RequestDeadline::after(self.timeout);
+        let mut failures = Vec::new();
+        for outcome in self.fan_out(replicas, deadline, |replica| delete_at(replica, topic)).await {
+            let Err(error) = outcome.result else { continue };
+            tracing::warn!(
+                event = "topic_kept_at_replica", broker = %Excerpt::name(&outcome.broker), topic, %error,
+                "a replica may keep the messages of a deleted topic, and serve them for a new topic of that name"
+            );
+            if let AdminError::Broker(failure) = error {
+                failures.push(*failure);
             }
         }
-        Ok(TopicDeletion { brokers, name_server_failures })
+        failures
+    }
+
+    /// Deletes the route of `topic`, whose name includes the namespace, at all name servers.
+    async fn delete_route(
+        &self,
+        topic: &str,
+        cluster: Option<&str>,
+        deadline: RequestDeadline,
+    ) -> Vec<PeerFailure> {
+        let servers = self.client.routes.name_servers().current();
+        let request = DeleteRoute { topic: topic.into(), cluster: cluster.map(Into::into) };
+        let (peers, responses): (Vec<_>, Vec<_>) =
+            self.send_to_all(&servers, request, deadline).into_iter().unzip();
+        let responses = join_all(responses).await.into_iter().zip(peers);
+        responses
+            .filter_map(|(response, peer)| Some(PeerFailure::name_server(peer, response.err()?)))
+            .collect()
     }
 
     /// Fails if a name server is so old that it would delete the route for all clusters. Skips the name
@@ -156,8 +203,15 @@ async fn delete_at(broker: BrokerCaller, topic: &str) -> Result<(), AdminError> 
     let Err(error) = broker.call(&DeleteTopic { topic: topic.into(), cluster: None }).await else {
         return Ok(());
     };
+    // Such a replica soon stops listing the topic, but keeps its queues.
+    if error.to_string().contains(REFUSED_BY_REPLICA) {
+        return Err(error);
+    }
     // A broker of version 5.5.0 without a timer wheel deletes the topic, and then reports an exception.
     let is_gone = error.has_status(Code::SYSTEM_ERROR)
         && broker.queue_ranges(topic, 0).await.is_ok_and(|queues| queues.is_empty());
     if is_gone { Ok(()) } else { Err(error) }
 }
+
+/// Part of the remark with which a replica of version 4 refuses any change of a topic.
+const REFUSED_BY_REPLICA: &str = "from slave broker";

@@ -197,7 +197,7 @@ const fn is_about_clients(code: Code) -> bool {
     matches!(code, code::HEART_BEAT | code::UNREGISTER_CLIENT)
 }
 
-/// Whether a replica serves requests with this code. A replica reads its master's messages, and never writes.
+/// Whether a replica serves requests with this code. A replica shares its master's messages, and stores none.
 const fn is_served_by_replicas(code: Code) -> bool {
     matches!(
         code,
@@ -212,6 +212,7 @@ const fn is_served_by_replicas(code: Code) -> bool {
             | code::GET_EARLIEST_MSG_STORETIME
             | code::QUERY_CONSUMER_OFFSET
             | code::GET_CONSUMER_LIST_BY_GROUP
+            | code::DELETE_TOPIC_IN_BROKER
     )
 }
 

@@ -745,6 +745,14 @@ pub const EVENTS: &[Event] = &[
         next: OLD_BROKER,
     },
     Event {
+        name: "topic_kept_at_replica",
+        title: "a replica may keep the messages of a deleted topic",
+        party: AnyOf(&[Broker, Network]),
+        next: "Before you create the topic again, wait a minute and run `mqadmin cleanUnusedTopic -b REPLICA` \
+               with the replica's address. That removes the messages of every topic that the replica does \
+               not know.",
+    },
+    Event {
         name: "time_search_inexact",
         title: "an old broker's offset search by time may be inexact",
         party: Broker,

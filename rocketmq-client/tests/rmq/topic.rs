@@ -183,3 +183,28 @@ async fn topics_are_listed_as_json() {
     let listed = rmq(&format!("topic list --output json --namesrv {}", broker.namesrv())).await;
     assert!(listed.out.lines().any(|line| line == r#"{"topic":"orders"}"#), "{listed:?}");
 }
+
+#[tokio::test]
+async fn a_topic_is_deleted_at_a_replica_after_its_master_and_a_failure_there_only_warns() {
+    let cluster = EmbeddedBroker::builder().brokers(2).replicas(1).topic("t", 1).topic("u", 1);
+    let cluster = cluster.start().await.unwrap();
+    let replicas = [0, 1].map(|broker| FaultSite::Replica { broker, id: 1 });
+    let refuse = |site| cluster.set_faults(site, ["code=215,answer=16:no".parse().unwrap()]).unwrap();
+    let delete =
+        async |topic: &str| rmq(&format!("topic delete -t {topic} --yes -n {}", cluster.namesrv())).await;
+    refuse(replicas[1]);
+    let ended = delete("t").await;
+    assert_eq!(
+        (ended.code, ended.err.matches("mqadmin cleanUnusedTopic").count()),
+        (Some(0), 1),
+        "{ended:?}"
+    );
+    assert!(ended.err.contains("broker-1") && ended.err.contains("every topic"), "{ended:?}");
+
+    refuse(FaultSite::Broker(1));
+    refuse(replicas[0]);
+    refuse(replicas[1]);
+    let before = replicas.map(|site| cluster.faults_struck(site).unwrap());
+    assert_eq!(delete("u").await.code, Some(1));
+    assert_eq!(replicas.map(|site| cluster.faults_struck(site).unwrap()), [before[0] + 1, before[1]]);
+}

@@ -191,6 +191,14 @@ async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
         None => admin.delete_topic(topic).await?,
     };
     print_changes(&deletion.brokers, &format!("{topic} deleted"), args.admin.output)?;
+    for failure in &deletion.replica_failures {
+        stderr::print(&format!(
+            "warning: a replica may keep the messages, and serve them for a new topic of this name: {failure}\n\
+             Before you create the topic again, wait a minute and run `mqadmin cleanUnusedTopic -n NAMESRV -b \
+             {}`. That removes the messages of every topic that the replica does not know.",
+            failure.peer()
+        ));
+    }
     require_all(&deletion.brokers)?;
     require_none(
         deletion

@@ -18,8 +18,13 @@ pub(crate) enum TopicCommand {
     Create(CreateTopicArgs),
     /// Deletes a topic and its messages from its brokers, and then removes its route
     ///
-    /// Exit code: 0 deleted everywhere; 1 failed on some servers, or --yes or the choice of a cluster is
-    /// missing; 2 invalid arguments.
+    /// Each replica is asked after its master. A replica that fails only causes a warning, and those of
+    /// RocketMQ 4.9 always refuse. Such a replica, like one that is down, keeps the messages, and would serve
+    /// them for a new topic of the same name. Run `mqadmin cleanUnusedTopic` there before you create the
+    /// topic again; it removes the messages of every topic that the replica does not know.
+    ///
+    /// Exit code: 0 deleted at all masters and name servers; 1 failed on some of them, or --yes or the choice
+    /// of a cluster is missing; 2 invalid arguments.
     Delete(DeleteTopicArgs),
     /// Prints a topic's settings at each of its brokers
     ///
