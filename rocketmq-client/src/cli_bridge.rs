@@ -21,7 +21,7 @@ use std::time::Duration;
 use rocketmq_transport::PeerError;
 
 pub use self::{
-    groups::{has_group, list_groups, overwrite_offsets, queue_reset},
+    groups::{GroupList, has_group, list_groups, overwrite_offsets, queue_reset},
     ordered_sender::{OrderedSender, may_be_too_large},
     placed_message::{PlacedMessage, keep_stored_bodies},
     running_members::{ConsumerKind, MemberKind, RunningMembers},

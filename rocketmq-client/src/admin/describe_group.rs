@@ -74,7 +74,7 @@ impl Admin {
         if brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.exists())) {
             return Err(AdminError::GroupNotFound(group.to_owned()));
         }
-        self.add_static_topics(&reader, &mut brokers, &targets).await;
+        self.add_unlisted_topics(&reader, &mut brokers, &targets).await;
         let members = reader.members.into_inner();
         let members: Vec<_> = members.values().filter_map(|member| member.get().cloned()).collect();
         let routes = reader.routes.into_inner();
@@ -104,9 +104,10 @@ impl Admin {
         Ok(found)
     }
 
-    /// Reads those `brokers` again that own queues of one of the group's static topics, but have not listed
-    /// it. After a move, the group's offset stays at the former broker until the next commit.
-    async fn add_static_topics(
+    /// Reads those `brokers` again that have queues of one of the group's topics, but have not listed it. A
+    /// broker lists only the topics in which the group has offsets or members there. So a new broker lists
+    /// none, and neither does the new owner of a static topic's queue before the next commit.
+    async fn add_unlisted_topics(
         &self,
         reader: &GroupReader,
         brokers: &mut [BrokerOutcome<GroupAtBroker>],
@@ -117,7 +118,7 @@ impl Admin {
         for (topic, route) in &routes {
             let name = self.strip(topic);
             let owners = route.get().into_iter().flatten().flatten();
-            for owner in owners.filter(|it| it.static_queues.as_ref().is_some_and(|ids| !ids.is_empty())) {
+            for owner in owners.filter(|it| it.static_queues.as_ref().is_none_or(|ids| !ids.is_empty())) {
                 let found = brokers
                     .iter()
                     .find(|it| *it.broker == *owner.name)

@@ -33,6 +33,17 @@ impl GroupDescription {
         self.queues().filter(move |it| topics.is_empty() || topics.contains(it.queue.topic()))
     }
 
+    /// Whether the sum of the [lags](GroupQueue::lag) of all queues counts every waiting message. It does not
+    /// if a broker has failed, a member misses a broker with unread messages, retries are stranded, or the
+    /// group has no offset in a queue that has received messages.
+    #[must_use]
+    pub fn is_lag_complete(&self) -> bool {
+        self.brokers.iter().all(|outcome| outcome.result.is_ok())
+            && self.loads().all(|(_, load)| load.missing_brokers.is_empty())
+            && self.stranded_retries().next().is_none()
+            && self.queues().all(|it| it.committed.is_some() || it.latest <= 0)
+    }
+
     /// The total over all brokers that reported their dead letters. `None` if no broker did.
     #[must_use]
     pub fn dead_letters(&self) -> Option<DeadLetterCount> {
@@ -99,8 +110,8 @@ pub struct GroupAtBroker {
     pub consume_type: Option<String>,
     /// The subscriptions that the broker uses for the group, ordered by topic.
     pub subscriptions: Vec<GroupSubscription>,
-    /// The queues of the topics for which the group has offsets or subscriptions, including retry topics,
-    /// ordered by topic and id.
+    /// The broker's queues of the topics for which the group has offsets or subscriptions at any broker,
+    /// including retry topics, ordered by topic and id.
     pub queues: Vec<GroupQueue>,
     /// The messages per second that the broker has delivered to the group, over the last minute. It is
     /// updated every 10 s.
@@ -142,7 +153,9 @@ impl GroupAtBroker {
     /// Whether the broker has settings, members or offsets of the group.
     #[must_use]
     pub fn exists(&self) -> bool {
-        self.options.is_some() || !self.member_ids.is_empty() || !self.queues.is_empty()
+        self.options.is_some()
+            || !self.member_ids.is_empty()
+            || self.queues.iter().any(|queue| queue.committed.is_some())
     }
 }
 

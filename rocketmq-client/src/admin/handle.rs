@@ -216,7 +216,7 @@ impl Admin {
     }
 
     /// The brokers of `topic`. Empty if it does not exist.
-    pub(super) async fn route_if_any(
+    pub(crate) async fn route_if_any(
         &self,
         topic: &str,
         deadline: RequestDeadline,

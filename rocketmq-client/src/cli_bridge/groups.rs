@@ -1,5 +1,10 @@
 //! What `rmq group` needs beyond [`Admin`].
 
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rocketmq_transport::RequestDeadline;
 
@@ -8,7 +13,7 @@ use crate::{
     admin::{
         Admin, AdminError, BrokerOutcome, BrokerSelection, GroupListing, QueueReset, ResetPoint,
         groups::list,
-        outcome::BrokerCaller,
+        outcome::{BrokerCaller, MAX_READS, Target},
         reset::request::{Reset, after_a_change},
     },
     message::queue::MessageQueue,
@@ -27,16 +32,27 @@ pub async fn has_group(
     Ok(admin.fan_out(admin.targets(brokers, deadline).await?, deadline, has).await)
 }
 
+/// The result of [`list_groups`].
+#[derive(Debug)]
+pub struct GroupList {
+    pub brokers: Vec<BrokerOutcome<Vec<GroupListing>>>,
+    /// By group, the lag at the brokers that have responded. A group without any offsets has no entry.
+    pub lags: BTreeMap<String, i64>,
+}
+
+/// At one broker, the lag by group and topic. The names of topics include the namespace.
+type Lags = BTreeMap<(String, String), i64>;
+
 /// Like [`Admin::groups`]. With a `topic`, lists only the groups that read it, at its brokers.
 ///
-/// With `counts_lag`, each group comes with its lag at the broker, in `topic` or else in all topics. It is
-/// `None` for a group without offsets there. A queue without an offset counts from 0, since telling the two
-/// apart would take further requests.
+/// With `counts_lag`, it also counts each group's lag, in `topic` or else in all topics in which the group
+/// has offsets. A queue without an offset counts from 0, since telling the two apart would take further
+/// requests.
 pub async fn list_groups(
     admin: &Admin,
     topic: Option<&str>,
     counts_lag: bool,
-) -> Result<Vec<BrokerOutcome<Vec<(GroupListing, Option<i64>)>>>, AdminError> {
+) -> Result<GroupList, AdminError> {
     let deadline = RequestDeadline::after(admin.timeout);
     let targets = match topic {
         Some(topic) => admin.targets_of_topic(topic, deadline).await?,
@@ -50,24 +66,83 @@ pub async fn list_groups(
             None => None,
         };
         let groups = list(&broker, readers.as_ref()).await?;
-        let mut lags = vec![None; groups.len()];
-        if counts_lag {
-            let reads = Vec::from_iter(groups.iter().map(|group| lag(&broker, &group.name, topic)));
-            lags = stream::iter(reads).buffered(MAX_LAG_READS).try_collect().await?;
-        }
-        Ok(groups.into_iter().zip(lags).collect())
+        // If asked about one topic, the broker would list it even for a group without offsets.
+        let counted = groups.iter().filter(|_| counts_lag).map(|group| (&*group.name, None));
+        let mut lags = read_lags(&broker, counted.collect()).await?;
+        lags.retain(|(_, listed), _| topic.is_none_or(|topic| listed == topic));
+        Ok((groups, lags))
     };
-    Ok(admin.fan_out(targets, deadline, list).await)
+    let mut outcomes = admin.fan_out(targets.clone(), deadline, list).await;
+    add_unlisted_topics(admin, targets, &mut outcomes).await?;
+    let mut lags = BTreeMap::<String, i64>::new();
+    for ((group, _), lag) in outcomes.iter().flat_map(|it| &it.result).flat_map(|(_, lags)| lags) {
+        let sum = lags.entry(group.clone()).or_default();
+        *sum = sum.saturating_add(*lag);
+    }
+    let brokers = outcomes.into_iter().map(|BrokerOutcome { broker, result }| BrokerOutcome {
+        broker,
+        result: result.map(|(groups, _)| groups),
+    });
+    Ok(GroupList { brokers: brokers.collect(), lags })
 }
 
-async fn lag(broker: &BrokerCaller, group: &str, topic: Option<&str>) -> Result<Option<i64>, AdminError> {
-    // If asked about one topic, the broker would list it even for a group without offsets.
-    let request = GetConsumeStats { group: &broker.admin.qualify(group), topic: None };
+/// Adds the lag at each broker that has one of a group's topics, but no offsets of the group in it.
+async fn add_unlisted_topics(
+    admin: &Admin,
+    mut targets: Vec<Target>,
+    outcomes: &mut [BrokerOutcome<(Vec<GroupListing>, Lags)>],
+) -> Result<(), AdminError> {
+    let listed = || outcomes.iter().filter_map(|it| Some((&it.broker, &it.result.as_ref().ok()?.1)));
+    let all = BTreeSet::from_iter(listed().flat_map(|(_, lags)| lags.keys().cloned()));
+    let partial = all.iter().filter(|key| listed().any(|(_, lags)| !lags.contains_key(key)));
+    let topics = BTreeSet::from_iter(partial.map(|(_, topic)| topic));
+    let lookups = topics.into_iter().map(|topic| async move {
+        let route = admin.route_if_any(topic, RequestDeadline::after(admin.timeout)).await?;
+        Ok::<_, AdminError>((topic, route))
+    });
+    let routes: BTreeMap<_, _> =
+        stream::iter(Vec::from_iter(lookups)).buffered(MAX_READS).try_collect().await?;
+    let mut unlisted = BTreeMap::<_, Vec<_>>::new();
+    for (broker, lags) in listed() {
+        for (group, topic) in all.iter().filter(|key| !lags.contains_key(key)) {
+            if routes[topic].iter().any(|it| *it.name == **broker) {
+                unlisted.entry(Arc::clone(broker)).or_default().push((&**group, Some(&**topic)));
+            }
+        }
+    }
+    targets.retain(|target| unlisted.contains_key(&target.name));
+    let read = |broker: BrokerCaller| {
+        let wanted = unlisted[&broker.name].clone();
+        async move { read_lags(&broker, wanted).await }
+    };
+    for added in admin.fan_out(targets, RequestDeadline::after(admin.timeout), read).await {
+        let Some(known) = outcomes.iter_mut().find(|it| it.broker == added.broker) else { continue };
+        match (&mut known.result, added.result) {
+            (Ok((_, lags)), Ok(more)) => lags.extend(more),
+            (known, Err(error)) => *known = Err(error),
+            (Err(_), Ok(_)) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Reads the lag of each `wanted` group: in the given topic, or else in those in which it has offsets.
+async fn read_lags(broker: &BrokerCaller, wanted: Vec<(&str, Option<&str>)>) -> Result<Lags, AdminError> {
+    let reads = Vec::from_iter(wanted.into_iter().map(|(group, topic)| lags_of(broker, group, topic)));
+    let lags: Vec<_> = stream::iter(reads).buffered(MAX_LAG_READS).try_collect().await?;
+    Ok(lags.into_iter().flatten().collect())
+}
+
+async fn lags_of(broker: &BrokerCaller, group: &str, topic: Option<&str>) -> Result<Lags, AdminError> {
+    let request = GetConsumeStats { group: &broker.admin.qualify(group), topic };
     let queues = broker.read("list of offsets", &request).await?.offset_table.0;
     broker.renew();
-    let queues = queues.iter().filter(|(queue, _)| topic.is_none_or(|topic| queue.topic == topic));
-    let lags = queues.map(|(_, it)| it.broker_offset.saturating_sub(it.consumer_offset.max(0)).max(0));
-    Ok(lags.reduce(i64::saturating_add))
+    let mut lags = Lags::new();
+    for (queue, stats) in queues {
+        let sum = lags.entry((group.to_owned(), queue.topic)).or_default();
+        *sum = sum.saturating_add(stats.broker_offset.saturating_sub(stats.consumer_offset.max(0)).max(0));
+    }
+    Ok(lags)
 }
 
 /// The change of a group's offset in `queue`.

@@ -73,6 +73,32 @@ async fn the_list_shows_the_lag_of_each_group_and_the_readers_of_a_topic() {
 }
 
 #[tokio::test]
+async fn the_lag_includes_a_broker_at_which_the_group_has_no_offsets() {
+    let (broker, client) = cluster().await;
+    let [old_broker, _] = queues("t");
+    client.offsets().timeout(PATIENCE).commit("early", [(old_broker, 5)]).await.into_complete().unwrap();
+    let listed = async |options: &str, code| {
+        let out = run(&broker, &format!("group list --lag --output json {options}"), code).await.out;
+        let early: Value = out.lines().next().unwrap().parse().unwrap();
+        json!([early["group"], early["lag"], early["lag_complete"]])
+    };
+    for options in ["", "-t t"] {
+        assert_eq!(listed(options, 0).await, json!(["early", 5, true]));
+    }
+    let described = run(&broker, "group describe -g early --interval 1ms", 0).await.out;
+    assert!(described.contains("total lag: at least 0\nnot counted: up to 5 messages"), "{described}");
+    assert!(!described.contains("caught up"), "{described}");
+    for (group, expected) in [("early", json!([0, false, 5])), ("other", json!([8, true, 0]))] {
+        let out = run(&broker, &format!("group describe -g {group} --output json"), 0).await.out;
+        let described: Value = out.parse().unwrap();
+        assert_eq!(json!(["lag", "lag_complete", "without_offset"].map(|name| &described[name])), expected);
+    }
+    assert!(!run(&broker, "group delete -g early", 1).await.out.contains("broker-1"));
+    broker.set_faults(FaultSite::Broker(1), ["code=208,answer=16:denied".parse().unwrap()]).unwrap();
+    assert_eq!(listed("", 1).await, json!(["early", null, false]));
+}
+
+#[tokio::test]
 async fn a_group_gets_the_offsets_of_another_but_not_its_retries() {
     let (broker, client) = cluster().await;
     assert!(run(&broker, "group reset -g new --like old", 1).await.out.contains("in topic u like old"));

@@ -36,13 +36,18 @@ pub(crate) enum GroupCommand {
     /// rates include messages that a filter excludes. JSON output reports them as `flow`, but only with
     /// --interval or --watch.
     ///
+    /// The total says `at least` if a queue with messages has no offset, a broker has failed or is missing,
+    /// or retries are stranded. In JSON, `lag` is the total, `lag_complete` is then false, and
+    /// `without_offset` counts the messages of the queues without an offset.
+    ///
     /// Exit code: 0 printed; 1 the group does not exist, or a broker failed; 2 invalid arguments.
     Describe(DescribeGroupArgs),
     /// Lists the consumer groups, with their brokers and member counts
     ///
     /// Members behind a proxy are invisible. --lag takes one more request for each group and broker, four at
-    /// a time. As in mqadmin, it counts from offset 0 in a queue without a committed offset, and can be wrong
-    /// in a static topic; `rmq group describe` is exact.
+    /// a time. It counts from offset 0 in a queue without a committed offset, also at a broker that does not
+    /// know the group yet, and can be wrong in a static topic; `rmq group describe` is exact. If a broker
+    /// fails, LAG is `unknown`. JSON then omits `lag`, and has `lag_complete` false.
     ///
     /// Exit code: 0 printed; 1 a broker failed; 2 invalid arguments.
     List(ListGroupsArgs),

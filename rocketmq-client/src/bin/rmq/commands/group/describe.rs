@@ -125,6 +125,9 @@ fn report(group: &GroupDescription, flow: Option<GroupFlow>, args: &GroupArgs) -
             "brokers": Value::from_iter(group.brokers.iter().map(broker_json)),
             "members": Value::from_iter(group.members.iter().map(|member| member_json(member, &args.name))),
             "queues": Value::from_iter(group.queues().map(queue_json)),
+            "lag": total_lag(group),
+            "lag_complete": group.is_lag_complete(),
+            "without_offset": without_offset(group),
             "flow": flow.map(load::flow_json),
             "cause": load::lacks_members(group).then_some("no-members"),
             "dead_letters": group.dead_letters().map(load::dead_letters_json),
@@ -211,12 +214,21 @@ fn queues_text(group: &GroupDescription) -> String {
     });
     let table =
         wrapped_table(&["TOPIC", "BROKER", "QUEUE", "COMMITTED", "LATEST", "LAG", "LAG TIME", "OWNER"], rows);
-    let total = group.queues().filter_map(GroupQueue::lag).fold(0, i64::saturating_add);
-    let is_partial = group.brokers.iter().any(|it| it.result.is_err())
-        || group.stranded_retries().next().is_some()
-        || load::misses_a_broker(group)
-        || queues.iter().any(|it| it.committed.is_none() && it.latest > 0);
-    format!("{table}total lag: {}{total}\n", if is_partial { "at least " } else { "" })
+    let bound = if group.is_lag_complete() { "" } else { "at least " };
+    let uncounted = match without_offset(group) {
+        0 => String::new(),
+        count => format!("not counted: up to {count} messages in queues without a committed offset\n"),
+    };
+    format!("{table}total lag: {bound}{}\n{uncounted}", total_lag(group))
+}
+
+fn total_lag(group: &GroupDescription) -> i64 {
+    group.queues().filter_map(GroupQueue::lag).fold(0, i64::saturating_add)
+}
+
+/// The number of messages that the queues without a committed offset have received.
+fn without_offset(group: &GroupDescription) -> i64 {
+    group.queues().filter(|it| it.committed.is_none()).map(|it| it.latest.max(0)).fold(0, i64::saturating_add)
 }
 
 fn broker_json(outcome: &BrokerOutcome<GroupAtBroker>) -> Value {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rocketmq_client::cli_bridge::list_groups;
+use rocketmq_client::cli_bridge::{GroupList, list_groups};
 use serde::Serialize;
 
 use super::args::ListGroupsArgs;
@@ -24,24 +24,29 @@ struct ListedGroup<'a> {
     brokers: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lag: Option<i64>,
+    /// Only with `--lag`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_complete: Option<bool>,
 }
 
 pub(super) async fn run(args: ListGroupsArgs) -> Result<(), CommandError> {
-    let outcomes = list_groups(&admin(&args.admin.client)?, args.topic.as_deref(), args.lag).await?;
+    let GroupList { brokers: outcomes, lags } =
+        list_groups(&admin(&args.admin.client)?, args.topic.as_deref(), args.lag).await?;
     // Without a broker's share, a lag would look smaller than it is.
     let is_complete = outcomes.iter().all(|outcome| outcome.result.is_ok());
     let mut groups = BTreeMap::new();
     for (broker, listed) in successes(&outcomes) {
-        for (group, lag) in listed.iter().filter(|(group, _)| args.all || !group.is_system()) {
+        for group in listed.iter().filter(|group| args.all || !group.is_system()) {
             let entry =
                 groups.entry(&group.name).or_insert(ListedGroup { group: &group.name, ..Default::default() });
             entry.members.extend(&group.member_ids);
             entry.brokers.push(broker);
-            entry.lag = entry.lag.into_iter().chain(*lag).reduce(i64::saturating_add).filter(|_| is_complete);
+            entry.lag = lags.get(&group.name).copied().filter(|_| is_complete);
+            entry.lag_complete = args.lag.then_some(is_complete);
         }
     }
     let row = |it: &ListedGroup<'_>| {
-        let lag = args.lag.then(|| optional_cell(it.lag));
+        let lag = args.lag.then(|| if is_complete { optional_cell(it.lag) } else { cell("unknown") });
         [cell(it.group), cell(it.members.len())]
             .into_iter()
             .chain(lag)

@@ -58,6 +58,9 @@ fn outlook(group: &GroupDescription, flow: GroupFlow, oldest: Option<Duration>) 
     let is_uncommitted = !group.members.is_empty() && oldest.is_some_and(|oldest| oldest < COMMIT_DELAY);
     match flow.time_to_catch_up() {
         _ if misses_a_broker(group) => "not before the missing broker is back".to_owned(),
+        _ if (flow.lag == 0 || is_uncommitted) && !group.is_lag_complete() => {
+            "unknown, since the lag is incomplete".to_owned()
+        }
         _ if flow.lag == 0 || is_uncommitted => "it has caught up".to_owned(),
         Some(time) => format!("about {}", age(time)),
         None => "the lag does not shrink at these rates".to_owned(),
@@ -83,7 +86,7 @@ pub(super) fn lacks_members(group: &GroupDescription) -> bool {
     group.members.is_empty() && group.queues().any(|queue| queue.lag() > Some(0))
 }
 
-pub(super) fn misses_a_broker(group: &GroupDescription) -> bool {
+fn misses_a_broker(group: &GroupDescription) -> bool {
     group.loads().any(|(_, load)| !load.missing_brokers.is_empty())
 }
 
