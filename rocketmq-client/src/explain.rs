@@ -8,6 +8,7 @@
 //! | `text`, `html` | render the report for a terminal, or as a web page |
 //! | `finding`, `explanation` | merge failures and warnings by cause; describe a group of failures |
 //! | `analysis`, `timeline`, `warning_groups` | count failures and warnings, in bounded memory |
+//! | `verdict`, `periods` | narrow the parties of a group by the other lines; record when lines were logged |
 //! | `source`, `records`, `line` | split the input into lines and JSON objects, and classify them |
 //! | `author` | decides whether the client wrote a line |
 //! | `warning` | parses a warning, and suggests a next step |
@@ -34,6 +35,7 @@ mod html;
 mod level;
 mod line;
 mod party;
+mod periods;
 mod recognise;
 mod records;
 mod request_line;
@@ -41,6 +43,7 @@ pub mod source;
 mod text;
 mod time;
 mod timeline;
+mod verdict;
 mod warning;
 mod warning_groups;
 
@@ -87,7 +90,7 @@ impl LogAnalysis {
     /// The titles of the earliest groups of failures and of warnings.
     pub fn first_titles(&self) -> impl Iterator<Item = String> {
         let failures =
-            self.0.groups.iter().take(text::MAX_GROUPS).map(|group| Explanation::new(group).title());
+            self.0.groups.iter().take(text::MAX_GROUPS).map(|group| Explanation::new(group, None).title());
         let warnings = self.0.warnings.iter().take(text::MAX_GROUPS).map(WarningGroup::title);
         failures.chain(warnings)
     }
@@ -104,7 +107,7 @@ impl LogAnalysis {
 
     /// The report as JSON lines: one per group of failures, largest first, and then the summary.
     pub fn json_lines(&self) -> impl Iterator<Item = Vec<u8>> {
-        let groups = self.0.largest_first().into_iter().map(|group| json::line(&Explanation::new(group)));
+        let groups = Explanation::largest_first(&self.0).into_iter().map(|group| json::line(&group));
         groups.chain(iter::once_with(|| json::line(&Conclusion::new(&self.0, &self.0.summary()))))
     }
 

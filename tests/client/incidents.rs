@@ -50,6 +50,12 @@ const NO_GROUP: Incident = Incident {
     never: &["FINDING", "unknown", "BROKER"],
     ..HEALTHY
 };
+const CLOSED: Incident = Incident {
+    first: Some(("application", "topic-closed")),
+    says: &["The topic is closed for writing", "on purpose"],
+    never: &["read-write", "6 allows"],
+    ..HEALTHY
+};
 const LAST_COMMIT: Incident = Incident {
     says: &["Effect queues were released without their final offset commit"],
     never: &["shutdown timeout"],
@@ -186,6 +192,37 @@ const INCIDENTS: &[Incident] = &[
         plant: || run(sending::drop_packets()),
         first: Some(("network", "dial-slow")),
         ..HEALTHY
+    },
+    Incident {
+        name: "the host is cut off from all servers",
+        plant: || run(sending::cut_off_the_host()),
+        first: Some(("network", "dial-slow")),
+        says: &["Party the network or this client", "fell silent together"],
+        never: &["FINDING"],
+    },
+    Incident {
+        name: "the only broker is killed during sends",
+        plant: || run(sending::kill_the_only_broker()),
+        first: Some(("broker", "connection-lost")),
+        says: &["Party a broker Because", "was down"],
+        never: &["FINDING", "or the network"],
+    },
+    Incident {
+        name: "one of two brokers has another secret",
+        plant: || run(sending::fail_one_broker(ANY, Fault::Refuse(16, "check signature failed."))),
+        first: Some(("broker", "credentials")),
+        says: &["Party a broker Because", "Another broker accepts the same credentials"],
+        never: &["FINDING", "Check the access key"],
+    },
+    Incident {
+        name: "an operator closes the topic",
+        plant: || run(sending::close_the_topic(None)),
+        ..CLOSED
+    },
+    Incident {
+        name: "the messages of that topic have keys",
+        plant: || run(sending::close_the_topic(Some("customer-17"))),
+        ..CLOSED
     },
     Incident {
         name: "a name server lists one of two brokers, and keys are not held",

@@ -1,6 +1,6 @@
 //! The failures of a log, grouped by cause, broker and stage, and its other warnings.
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::collections::HashMap;
 
 use jiff::Timestamp;
 use rocketmq_transport::{Certainty, Stage};
@@ -11,7 +11,9 @@ use super::{
     diagnosis,
     failure::{Failure, Origin, TIMES},
     line::Line,
+    periods::Periods,
     timeline::Timeline,
+    verdict::{Evidence, Observation},
     warning_groups::{WarningGroup, WarningGroups},
 };
 
@@ -59,6 +61,7 @@ pub(super) struct Group {
     pub(super) in_error_texts: Counts,
     pub(super) first: Option<Timestamp>,
     pub(super) last: Option<Timestamp>,
+    periods: Periods,
     /// The sums of the times, and the number of failures that have any.
     times: [Option<u128>; TIMES.len()],
     timed: u64,
@@ -121,6 +124,7 @@ impl Analysis {
                 in_error_texts: Counts::default(),
                 first: None,
                 last: None,
+                periods: Periods::default(),
                 times: [None; TIMES.len()],
                 timed: 0,
             });
@@ -128,15 +132,15 @@ impl Analysis {
         })
     }
 
-    pub(super) fn largest_first(&self) -> Vec<&Group> {
-        let mut groups: Vec<_> = self.groups.iter().collect();
-        groups.sort_by_key(|group| Reverse(group.count()));
-        groups
+    /// What the lines show together.
+    pub(super) fn evidence(&self) -> Evidence<'_> {
+        let failures = self.groups.iter().map(Group::observation);
+        Evidence::new(&Vec::from_iter(failures.chain(self.warnings.iter().map(WarningGroup::observation))))
     }
 
     pub(super) fn summary(&self) -> LogSummary {
         let failures = self.groups.iter().map(Group::count).sum();
-        let warnings = self.warnings.largest_first();
+        let warnings = self.warnings.largest_first(&self.evidence());
         LogSummary { failures, groups: self.groups.len(), warnings, ..self.summary.clone() }
     }
 }
@@ -154,6 +158,7 @@ impl Group {
         counts.unknown += if is_unknown(&failure) { count } else { 0 };
         self.first = self.first.into_iter().chain(failure.time).min();
         self.last = self.last.max(failure.time);
+        self.periods.add_line(failure.time);
         self.timed += if failure.has_times() { count } else { 0 };
         for (sum, ms) in self.times.iter_mut().zip(failure.times) {
             if let Some(ms) = ms {
@@ -165,6 +170,17 @@ impl Group {
         };
         if rank(&failure) > rank(&self.example) {
             self.example = failure;
+        }
+    }
+
+    pub(super) fn observation(&self) -> Observation<'_> {
+        Observation {
+            event: None,
+            cause: Some(self.cause.id),
+            party: self.cause.party,
+            broker: self.key.broker.as_deref(),
+            peer: self.key.peer.as_deref(),
+            periods: &self.periods,
         }
     }
 

@@ -211,11 +211,11 @@ pub const CAUSES: &[Cause] = &[
     Cause {
         id: "read-only",
         party: Broker,
-        codes: &["RMQ-C04", "RMQ-C08"],
-        signs: &[Text(&["sending message is forbidden", "may not be written"])],
-        text: "The broker or the topic is read-only.",
+        codes: &["RMQ-C08"],
+        signs: &[Text(&["sending message is forbidden"])],
+        text: "The broker is read-only.",
         candidates: &[],
-        remedy: "Check the broker's `brokerPermission` and the topic's `perm`: 6 allows reading and \
+        remedy: "Unless the broker is being drained, check its `brokerPermission`: 6 allows reading and \
                  writing.",
         command: ROUTE,
     },
@@ -428,6 +428,21 @@ pub const CAUSES: &[Cause] = &[
         candidates: &[],
         remedy: "Start the master, or check the controller that elects one.",
         command: CLUSTER,
+    },
+    // This must follow `no-master`: while a broker is down, the topic need not be closed there.
+    Cause {
+        id: "topic-closed",
+        party: AnyOf(&[Application, Broker]),
+        codes: &["RMQ-C04"],
+        signs: &[Text(&["may not be written"])],
+        text: "The topic is closed for writing. A move to another cluster closes it on purpose.",
+        candidates: &[
+            "an operator has closed the topic",
+            "all its brokers are closed, or their replicas act as masters",
+        ],
+        remedy: "Ask the cluster's operators why it is closed. If the topic has moved, point this producer \
+                 to the new cluster, and leave the old topic closed: nobody may read it any more.",
+        command: ROUTE,
     },
     Cause {
         id: "no-such-queue",

@@ -106,7 +106,11 @@ const FINDINGS: &[DoctorFinding] = &[
     // Access.
     finding("no-credentials", "A server requires credentials.", "Pass --access-key and the secret key."),
     finding("wrong-access-key", "The user is unknown or disabled.", "Correct the key, or enable the user."),
-    finding("wrong-secret-key", "A server rejects the signature.", "Correct the secret key."),
+    finding(
+        "wrong-secret-key",
+        "A server rejects the signature.",
+        "Correct the secret key. If other brokers accept it, correct the user at this broker instead.",
+    ),
     finding("forbidden", "The user lacks a permission.", "Grant it (docs/reference/acl.md)."),
     // Groups.
     finding(
@@ -161,5 +165,5 @@ const FINDINGS: &[DoctorFinding] = &[
 ];
 
 const PERMISSION: &str =
-    "Unless the broker is being drained, set brokerPermission and the topic's perm to 6.";
+    "Unless the topic is being moved or the broker drained, set brokerPermission and the topic's perm to 6.";
 const ALLOCATION: &str = "Give all members the same topics and allocation strategy, and unique client ids.";

@@ -366,7 +366,7 @@ pub const EVENTS: &[Event] = &[
         next: "Fix the hook, and check the data that it should have written.",
     },
     Event {
-        name: "queue_lost",
+        name: QUEUE_LOST,
         title: "this member has lost a queue",
         party: Unknown,
         next: "The member could not renew its lock. Look for a stalled process or a network outage.",
@@ -572,7 +572,7 @@ pub const EVENTS: &[Event] = &[
     // Producers.
     Event { name: UNHEALTHY, title: "a broker is unhealthy", party: AnyOf(&[Broker, Network]), next: DOCTOR },
     Event {
-        name: "broker_denies_sends",
+        name: DENIES_SENDS,
         title: "a broker denies sends that another broker accepts",
         party: Broker,
         next: "Give the user the same secret and permissions at that broker as at the others. Until then, \
@@ -894,12 +894,14 @@ const POSITION_STEPS: &[(&str, &str)] = &[
 ];
 
 // The events that the analysis treats specially.
+pub(super) const DENIES_SENDS: &str = "broker_denies_sends";
 pub(super) const FALLS_BEHIND: &str = "consumer_falling_behind";
 pub(super) const HANDLER_FAILED: &str = "handler_failed";
 pub(super) const IDENTITY_UNCONFIRMED: &str = "broker_identity_unconfirmed";
 /// This line has the target of failed requests, but sums up several and lacks their fields.
 pub(super) const OFFSETS_FAILED: &str = "offset_requests_failed";
 const POSITION_CHANGED: &str = "position_changed";
+pub(super) const QUEUE_LOST: &str = "queue_lost";
 pub(super) const REGISTRATION_REFUSED: &str = "registration_refused";
 pub(super) const REQUEST_FAILED: &str = "request_failed";
 pub(super) const RUN_ENDED: &str = "consumer_stopped";

@@ -1,17 +1,20 @@
 //! What a report says of a group of failures, or of a code, cause or event. These are also the objects
 //! of `--output json`.
 
+use std::cmp::Reverse;
+
 use rocketmq_transport::Stage;
 use serde::Serialize;
 
 use super::{
-    analysis::Group,
+    analysis::{Analysis, Group},
     causes::{CAUSES, Cause},
     codes::CodeText,
     diagnosis,
     events::Event,
     failure::Failure,
     party::Party,
+    verdict::Verdict,
 };
 use crate::{cli_bridge::json::in_order, observe::command::fill};
 
@@ -20,6 +23,9 @@ use crate::{cli_bridge::json::in_order, observe::command::fill};
 pub(super) struct Explanation<'a> {
     #[serde(flatten)]
     pub(super) cause: CauseExplanation,
+    /// If set, it has replaced the party and the remedy of the cause.
+    #[serde(skip)]
+    pub(super) verdict: Option<Verdict>,
     pub(super) broker: Option<&'a str>,
     pub(super) peer: Option<&'a str>,
     pub(super) stage: Option<&'static str>,
@@ -85,12 +91,31 @@ pub(super) struct EventEntry {
 }
 
 impl<'a> Explanation<'a> {
-    pub(super) fn new(group: &'a Group) -> Self {
+    /// The groups of failures, in the order of their first lines.
+    pub(super) fn all(analysis: &'a Analysis) -> impl Iterator<Item = Self> {
+        let evidence = analysis.evidence();
+        analysis.groups.iter().map(move |group| Self::new(group, evidence.verdict(&group.observation())))
+    }
+
+    pub(super) fn largest_first(analysis: &'a Analysis) -> Vec<Self> {
+        let mut groups = Vec::from_iter(Self::all(analysis));
+        groups.sort_by_key(|group| Reverse(group.count));
+        groups
+    }
+
+    pub(super) fn new(group: &'a Group, verdict: Option<Verdict>) -> Self {
         let Group { key, cause, example, in_request_lines, in_error_texts, .. } = group;
         let unknown = in_request_lines.unknown.max(in_error_texts.unknown);
         let lookup = (example.is_send && unknown > 0).then_some(FIND_MESSAGE);
+        let judged = match verdict {
+            Some(verdict) => {
+                Cause { party: verdict.party(), remedy: verdict.remedy(), candidates: &[], ..*cause }
+            }
+            None => *cause,
+        };
         Self {
-            cause: cause.into(),
+            cause: (&judged).into(),
+            verdict,
             broker: key.broker.as_deref(),
             peer: key.peer.as_deref(),
             stage: key.stage.map(Stage::as_str),

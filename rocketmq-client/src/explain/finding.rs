@@ -9,6 +9,7 @@ use super::{
     events::{FALLS_BEHIND, HANDLER_FAILED, RUN_ENDED},
     explanation::Explanation,
     party::Party,
+    verdict::{REFUSED, Verdict},
     warning_groups::WarningGroup,
 };
 
@@ -31,6 +32,8 @@ pub(super) enum Part<'a> {
 enum CauseKey<'a> {
     /// The id of the cause of one of the client's errors.
     Diagnosed(&'static str),
+    /// Lines with different causes, which the log shows to be one incident.
+    Proven(Verdict),
     /// A warning without such an error is only merged with the same warning about other brokers.
     Warning { event: &'static str, cause: Option<&'a str>, group: Option<&'a str> },
 }
@@ -38,8 +41,8 @@ enum CauseKey<'a> {
 impl<'a> Finding<'a> {
     /// The findings, the largest first. In a tie, failures come first, since they say where the time went.
     pub(super) fn ranked(analysis: &'a Analysis, summary: &'a LogSummary) -> Vec<Self> {
-        let failures = analysis.largest_first().into_iter().map(|group| {
-            (CauseKey::Diagnosed(group.cause.id), Part::Failures(Box::new(Explanation::new(group))))
+        let failures = Explanation::largest_first(analysis).into_iter().map(|group| {
+            (CauseKey::of_error(group.cause.id, group.verdict), Part::Failures(Box::new(group)))
         });
         let mut warnings = Vec::from_iter(&summary.warnings);
         // A backlog is often larger than the failures behind it, but must not become the main part.
@@ -86,10 +89,21 @@ impl<'a> Finding<'a> {
 
 impl<'a> CauseKey<'a> {
     fn of(warnings: &'a WarningGroup) -> Self {
-        let WarningGroup { event, cause, group, diagnosis, .. } = warnings;
-        match diagnosis {
-            Some(id) => Self::Diagnosed(id),
-            None => Self::Warning { event, cause: cause.as_deref(), group: group.as_deref() },
+        let WarningGroup { event, cause, group, diagnosis, verdict, .. } = warnings;
+        match (diagnosis, verdict) {
+            (Some(id), _) => Self::of_error(id, *verdict),
+            (None, Some(Verdict::Isolated)) => Self::Proven(Verdict::Isolated),
+            // A warning such as that about the unread messages of a dead broker has a remedy of its own.
+            (None, _) => Self::Warning { event, cause: cause.as_deref(), group: group.as_deref() },
+        }
+    }
+
+    const fn of_error(cause: &'static str, verdict: Option<Verdict>) -> Self {
+        match verdict {
+            // These lines join the refused dials that prove the verdict.
+            Some(Verdict::Down) => Self::Diagnosed(REFUSED),
+            Some(verdict) => Self::Proven(verdict),
+            None => Self::Diagnosed(cause),
         }
     }
 }
@@ -128,6 +142,15 @@ impl Part<'_> {
         }
     }
 
+    /// What the other lines of the log show about its party, if they settle it.
+    pub(super) fn proof(&self) -> Option<&'static str> {
+        let verdict = match self {
+            Self::Failures(group) => group.verdict,
+            Self::Warnings(group) => group.verdict,
+        };
+        verdict.map(Verdict::evidence)
+    }
+
     pub(super) fn title(&self) -> String {
         match self {
             Self::Failures(group) => group.title(),
@@ -150,6 +173,8 @@ struct FindingJson<'a> {
     main: PartJson<'a>,
     #[serde(flatten)]
     party: Party,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    because: Option<&'static str>,
     related: Vec<PartJson<'a>>,
 }
 
@@ -168,6 +193,7 @@ impl<'a> Conclusion<'a> {
         let findings = Finding::ranked(analysis, summary).into_iter().map(|finding| FindingJson {
             main: PartJson { affected: finding.size(), ..PartJson::new(&finding.main) },
             party: finding.main.party(),
+            because: finding.main.proof(),
             related: finding.related.iter().map(PartJson::new).collect(),
         });
         Self { summary, findings: findings.collect() }

@@ -22,7 +22,7 @@ pub(super) fn write(analysis: &Analysis, out: impl Write) -> io::Result<()> {
         "log",
         [json!({ "summary": summary, "stages": stages, "resolution": timeline.resolution_ms })],
     )?;
-    write_list(&mut out, "groups", analysis.groups.iter().map(Explanation::new))?;
+    write_list(&mut out, "groups", Explanation::all(analysis))?;
     write_list(&mut out, "warnings", analysis.summary().warnings)?;
     let mut series: Vec<_> = timeline.series.iter().collect();
     series.sort_unstable_by_key(|(_, index)| **index);

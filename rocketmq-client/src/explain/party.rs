@@ -39,6 +39,14 @@ impl Party {
         }
     }
 
+    /// Whether this is `party`, or a list with it.
+    pub(super) fn includes(self, party: Self) -> bool {
+        match self {
+            Self::AnyOf(parties) => parties.contains(&party),
+            single => single == party,
+        }
+    }
+
     /// Each party's name in JSON, which scripts depend on, and its name in a sentence.
     fn labels(self) -> Vec<(&'static str, &'static str)> {
         vec![match self {

@@ -9,6 +9,8 @@ use super::{
     events::Event,
     explanation::{CodeExplanation, Explanation},
     finding::{Finding, Part},
+    party::Party,
+    verdict::Verdict,
     warning_groups::WarningGroup,
 };
 use crate::cli_bridge::{
@@ -148,7 +150,7 @@ pub(super) fn summary(summary: &LogSummary) -> String {
 fn details(group: &Explanation<'_>) -> String {
     let Explanation { cause, count, in_request_lines, in_error_texts, .. } = group;
     let mut text = hanging("", &format!("{}: {}", group.title(), counted(*count, "failure")));
-    text += &paragraph("Party", &cause.party.in_words());
+    text += &party(cause.party, group.verdict);
     text += &paragraph(if *count == 1 { "What" } else { "Example" }, &group.example);
     text += &when(group.first.clone(), group.last.clone());
     if *in_request_lines > 0 && *in_error_texts > 0 {
@@ -166,6 +168,12 @@ fn details(group: &Explanation<'_>) -> String {
     text + &labelled("Next", group.next.clone())
 }
 
+/// The party, and the reason if other lines of the log have settled it.
+fn party(party: Party, verdict: Option<Verdict>) -> String {
+    let reason = verdict.map(|verdict| paragraph("Because", verdict.evidence()));
+    paragraph("Party", &party.in_words()) + &reason.unwrap_or_default()
+}
+
 fn meaning(description: &str, candidates: &[&str]) -> String {
     let mut text = paragraph("Cause", description);
     if !candidates.is_empty() {
@@ -176,7 +184,7 @@ fn meaning(description: &str, candidates: &[&str]) -> String {
 
 fn warning(group: &WarningGroup) -> String {
     let mut text = hanging("", &format!("{}: {}", group.title(), counted(group.count, "warning")));
-    text += &paragraph("Party", &group.party.in_words());
+    text += &party(group.party, group.verdict);
     text += &paragraph("Event", group.event);
     text += &paragraph("Sample", &group.sample);
     text += &when(group.first.map(|time| format!("{time:.3}")), group.last.map(|time| format!("{time:.3}")));

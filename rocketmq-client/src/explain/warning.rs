@@ -21,6 +21,8 @@ pub(super) struct Warning {
     pub(super) party: Party,
     pub(super) group: Option<String>,
     pub(super) broker: Option<String>,
+    /// The server that the line or its error names.
+    pub(super) server: Server,
     /// The cause that the line names, or else that of its error, or else the text of that error without its
     /// numbers.
     pub(super) cause: Option<String>,
@@ -37,6 +39,12 @@ pub(super) struct Warning {
     /// The number of messages that wait because of it, if it says so.
     pub(super) lag: Option<u64>,
     pub(super) time: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Server {
+    pub(super) broker: Option<String>,
+    pub(super) peer: Option<String>,
 }
 
 impl Warning {
@@ -94,11 +102,13 @@ impl Warning {
         let code = failure.as_ref().map(|it| it.code.code);
         let next = fill_all(&next_step(event, fields, diagnosis), &[("BROKER", broker), ("CODE", code)]);
         let diagnosis = diagnosis.map(|cause| cause.id);
+        let peer = fields.get("peer").or_else(|| failure.as_ref()?.peer.as_deref());
         Self {
             event,
             party,
             group: fields.get("group").map(name),
             broker: fields.get("broker").map(name),
+            server: Server { broker: fields.get("broker").or(broker).map(name), peer: peer.map(name) },
             cause: named_cause.or(diagnosis).or(error).map(without_numbers),
             diagnosis,
             may_report_failure: is_caused_by_error && event.name != UNHEALTHY,

@@ -5,7 +5,13 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
-use super::{party::Party, warning::Warning};
+use super::{
+    causes::CAUSES,
+    party::Party,
+    periods::Periods,
+    verdict::{Evidence, Observation, Verdict},
+    warning::{Server, Warning},
+};
 
 #[derive(Debug, Default)]
 pub(super) struct WarningGroups(Vec<WarningGroup>);
@@ -22,6 +28,14 @@ pub(super) struct WarningGroup {
     pub(super) cause: Option<String>,
     #[serde(skip)]
     pub(super) diagnosis: Option<&'static str>,
+    /// Empty once the lines name different servers.
+    #[serde(skip)]
+    server: Server,
+    #[serde(skip)]
+    periods: Periods,
+    /// Only set in the result of [`WarningGroups::largest_first`].
+    #[serde(skip)]
+    pub(super) verdict: Option<Verdict>,
     pub(super) count: u64,
     /// The highest number of waiting messages that a line names.
     pub(super) lag: Option<u64>,
@@ -63,8 +77,13 @@ impl WarningGroups {
         self.0.iter()
     }
 
-    pub(super) fn largest_first(&self) -> Vec<WarningGroup> {
-        let mut groups = self.0.clone();
+    /// The groups, with the parties and the next steps that follow from `evidence`.
+    pub(super) fn largest_first<'a>(&'a self, evidence: &Evidence<'a>) -> Vec<WarningGroup> {
+        let judged = |group: &'a WarningGroup| match evidence.verdict(&group.observation()) {
+            Some(verdict) => group.with_verdict(verdict),
+            None => group.clone(),
+        };
+        let mut groups = Vec::from_iter(self.0.iter().map(judged));
         groups.sort_by_key(|group| Reverse(group.size()));
         groups
     }
@@ -86,6 +105,25 @@ impl WarningGroup {
         self.title.to_owned() + &String::from_iter(parts.into_iter().flatten())
     }
 
+    pub(super) fn observation(&self) -> Observation<'_> {
+        Observation {
+            event: Some(self.event),
+            cause: self.diagnosis.or(self.cause.as_deref()),
+            party: self.party,
+            broker: self.server.broker.as_deref(),
+            peer: self.server.peer.as_deref(),
+            periods: &self.periods,
+        }
+    }
+
+    fn with_verdict(&self, verdict: Verdict) -> Self {
+        let next = match CAUSES.iter().find(|cause| Some(cause.id) == self.diagnosis) {
+            Some(cause) => self.next.replace(cause.remedy, verdict.remedy()),
+            None => self.next.clone(),
+        };
+        Self { party: verdict.party(), verdict: Some(verdict), next, ..self.clone() }
+    }
+
     fn has(&self, warning: &Warning) -> bool {
         self.has_subject_of(warning) && self.cause == warning.cause && self.diagnosis == warning.diagnosis
     }
@@ -97,6 +135,11 @@ impl WarningGroup {
     fn add(&mut self, warning: Warning) {
         self.count += u64::from(warning.count);
         self.lag = self.lag.max(warning.lag);
+        self.periods.add_line(warning.time);
+        // A group without a `broker` field collects the lines about all servers.
+        if self.broker.is_none() && self.server != warning.server {
+            self.server = Server::default();
+        }
         self.first = self.first.into_iter().chain(warning.time).min();
         // Rotated files are often given with the newest first.
         if warning.time >= self.last {
@@ -110,9 +153,24 @@ impl WarningGroup {
 
 impl From<Warning> for WarningGroup {
     fn from(warning: Warning) -> Self {
-        let Warning { event, party, group, broker, cause, diagnosis, text, next, count, lag, time, .. } =
-            warning;
+        let Warning {
+            event,
+            party,
+            group,
+            broker,
+            server,
+            cause,
+            diagnosis,
+            text,
+            next,
+            count,
+            lag,
+            time,
+            ..
+        } = warning;
         let count = count.into();
+        let mut periods = Periods::default();
+        periods.add_line(time);
         Self {
             event: event.name,
             title: event.title,
@@ -121,6 +179,9 @@ impl From<Warning> for WarningGroup {
             broker,
             cause,
             diagnosis,
+            server,
+            periods,
+            verdict: None,
             count,
             lag,
             first: time,

@@ -328,3 +328,79 @@ async fn an_unreadable_pop_retry_is_not_looked_up_at_the_offset_of_another_messa
         offset=0 message_id=\"C0A1\" attempt=2 error=the decompressed body exceeds 1000 bytes";
     assert!(report(line).await.contains("`rmq message get --topic t --id C0A1`"));
 }
+
+/// The name and the parties of each finding of a log whose lines have these minutes and texts.
+async fn findings_of(lines: &[(u32, &str)]) -> Value {
+    let log = lines.iter().map(|(minute, line)| format!("2026-12-01T10:{minute:02}:00Z {line}\n"));
+    let (_, summary) = explain(String::from_iter(log)).await;
+    let parties = |finding: &Value| {
+        Vec::from_iter(finding["parties"].as_array().expect("a list").iter().flat_map(Value::as_str))
+            .join(" ")
+    };
+    let findings = summary["findings"].as_array().expect("a list").iter();
+    Value::from_iter(
+        findings.map(|it| format!("{}: {}", it["finding"].as_str().expect("a name"), parties(it))),
+    )
+}
+
+/// [`LINE`] with another broker, code and reason.
+fn failure_at(broker: &str, code: &str, reason: &str) -> String {
+    let line =
+        LINE.replace("broker-a", &format!("broker-{broker}")).replace("a:10911", &format!("{broker}:10911"));
+    line.replace("T01", code).replace("deadline expired", reason)
+}
+
+#[tokio::test]
+async fn servers_that_fall_silent_together_are_one_finding_about_the_network_or_this_host() {
+    let [a, b] = &["a", "b"].map(|broker| failure_at(broker, "T01", "deadline expired"));
+    let busy = &failure_at("c", "C08", "the broker answered 2: busy");
+    let lookup = "WARN rocketmq_client: so what event=\"route_refresh_failed\" topic=orders \
+        error=RMQ-C05 no name server answered: ns:1 silent for 3000 ms";
+    let lost = "WARN rocketmq_client: so what event=\"queue_lost\" group=g";
+    let together = findings_of(&[(0, a), (0, b), (1, lookup), (1, lost)]).await;
+    assert_eq!(together, json!(["peer-silent: network client"]));
+
+    let apart = json!(["peer-silent: broker network", "name-server-silent: name-server network application"]);
+    assert_eq!(findings_of(&[(0, a), (0, a), (0, lookup)]).await, apart, "one broker");
+    assert_eq!(findings_of(&[(0, a), (0, b), (9, lookup)]).await, apart, "at another time");
+    assert_eq!(findings_of(&[(0, a), (9, b), (0, lookup)]).await, apart, "one broker at another time");
+    assert_eq!(findings_of(&[(0, a), (0, b), (0, lookup), (0, busy)]).await[0], apart[0], "one responds");
+    // The lines about a also cover a later incident.
+    let twice = findings_of(&[(0, a), (0, b), (0, lookup), (30, a)]).await;
+    assert_eq!(twice, json!([apart[0], "peer-silent: network client"]));
+    let undated = explain([a, b, lookup].join("\n")).await.1;
+    assert_eq!(undated["findings"][0]["parties"], json!(["broker", "network"]));
+}
+
+#[tokio::test]
+async fn a_lost_connection_is_the_brokers_fault_if_its_redial_was_refused() {
+    let lost = &failure_at("a", "T09", "connection lost: the peer closed the connection");
+    let [refused, elsewhere] =
+        &["a", "b"].map(|broker| failure_at(broker, "T06", "connection failed: connection refused"));
+    assert_eq!(findings_of(&[(0, lost), (0, refused)]).await, json!(["connection-lost: broker"]));
+    let apart = json!(["connection-lost: broker network", "connection-refused: broker"]);
+    assert_eq!(findings_of(&[(0, lost), (0, elsewhere)]).await, apart);
+    assert_eq!(findings_of(&[(0, lost), (9, refused)]).await, apart);
+}
+
+#[tokio::test]
+async fn rejected_credentials_are_the_brokers_fault_only_if_another_accepts_them() {
+    let refusal = "answered 16: check signature failed";
+    let [a, b] = &["a", "b"].map(|broker| failure_at(broker, "C08", &format!("the broker {refusal}")));
+    let denies = &format!(
+        "WARN rocketmq_client: so what event=\"broker_denies_sends\" broker=broker-b peer=b:10911 \
+         error=the broker {refusal}"
+    );
+    assert_eq!(findings_of(&[(0, b), (0, denies)]).await, json!(["credentials: broker"]));
+    assert_eq!(findings_of(&[(0, b)]).await, json!(["credentials: application broker"]));
+    let changed_later = findings_of(&[(0, denies), (30, a), (30, b)]).await;
+    assert_eq!(changed_later[0], "credentials: application broker");
+}
+
+#[tokio::test]
+async fn a_topic_is_not_called_closed_while_one_of_its_brokers_has_no_master() {
+    let closed = "RMQ-C04 no writable broker; brokers: a may not be written (permission 4)";
+    assert_eq!(findings_of(&[(0, closed)]).await, json!(["topic-closed: application broker"]));
+    let down = &format!("{closed}, b has no master, only 1 of its replicas");
+    assert_eq!(findings_of(&[(0, down)]).await, json!(["no-master: broker"]));
+}

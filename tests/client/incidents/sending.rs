@@ -12,9 +12,9 @@ use tracing::Level;
 
 use super::runtime;
 use crate::support::{
-    group_brokers::MESSAGE,
+    group_brokers::{MESSAGE, SendBacks},
     group_network::{ANY, Cluster, Fault, Host},
-    network::{MS, SEND},
+    network::{MS, ROUTE, SEND},
     values::{HOUR, MINUTE, SECOND},
 };
 
@@ -191,6 +191,40 @@ pub(super) async fn drop_packets() {
     let shop = Shop::connected(&["a"]).await;
     shop.host.path().is_partitioned = true;
     shop.host.cut();
+    assert_eq!(shop.send_for(10 * SECOND).await, 100);
+    shop.end().await;
+}
+
+/// Existing connections fall silent, and new ones get no answer.
+pub(super) async fn cut_off_the_host() {
+    let shop = Shop::connected(&["a", "b"]).await;
+    shop.host.path().is_partitioned = true;
+    for code in [ANY, ROUTE] {
+        shop.host.fail(code, Fault::Lose);
+    }
+    assert_eq!(shop.send_for(MINUTE).await, 600);
+    shop.end().await;
+}
+
+pub(super) async fn kill_the_only_broker() {
+    let shop = Shop::connected(&["a"]).await;
+    shop.host.path().has_stale_routes = true;
+    shop.host.fail(SEND, Fault::Lose);
+    let sends = JoinSet::from_iter((0..100).map(|_| shop.send()));
+    // The connection ends so late that these sends have no time for another attempt.
+    sleep(2_990 * MS).await;
+    shop.cluster.brokers().stop_master("a");
+    assert!(!sends.join_all().await.contains(&true));
+    assert_eq!(shop.send_for(3 * SECOND).await, 30);
+    shop.end().await;
+}
+
+pub(super) async fn close_the_topic(key: Option<&str>) {
+    let shop = Shop { message: key.map_or_else(message, with_key), ..Shop::connected(&["a", "b"]).await };
+    for broker in ["a", "b"] {
+        shop.cluster.brokers().broker_mut(broker).send_backs = SendBacks::ReadOnly;
+    }
+    sleep(35 * SECOND).await;
     assert_eq!(shop.send_for(10 * SECOND).await, 100);
     shop.end().await;
 }

@@ -206,7 +206,9 @@ pub(crate) enum Subcommand {
     /// of its cause or event in `finding`. It describes its largest group, and lists other occurrences and
     /// consequences under `related`. `party` says who is at fault: application, client, network, broker,
     /// name-server, certificate or unknown. It is the first entry of `parties`, which lists several if the
-    /// log cannot distinguish them.
+    /// log cannot distinguish them. Other lines of the log can narrow that list, and `because` then says how:
+    /// another broker accepts the same credentials, the name servers and at least two brokers fell silent
+    /// together, or the broker refused connections. The last two need timestamps.
     ///
     /// Exit code: 0 report produced, even if the log contains failures; 1 a file was not read completely, or
     /// the page could not be written; 2 invalid arguments.

@@ -301,10 +301,9 @@ impl Routes {
                 }
             }
             Ok(Ok(_)) => {}
-            // No caller sees the error of a periodic refresh, so log it.
+            // No caller sees the error of a refresh, so log it.
             Err(error)
                 if task.is_known
-                    && !task.is_requested
                     && error.kind() == RouteErrorKind::Unavailable
                     && self.0.log.is_due("name servers") =>
             {
