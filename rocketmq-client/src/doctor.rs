@@ -2,7 +2,8 @@
 //! private requests.
 //!
 //! No check may change a broker. Heartbeats, pulls, POP and reading a single group's settings all create the
-//! group, and a send creates its topic, so none of these is used.
+//! group, and a send creates its topic, so none of these is used. Messages are only read as the brokers'
+//! built-in group for tools.
 
 mod access;
 mod broker;
@@ -38,7 +39,9 @@ pub async fn diagnose(client: ClientBuilder, options: DoctorOptions) -> Result<V
     let probe = Probe::new(client.0, options)?;
     let (mut checks, servers) = name_servers::check(&probe).await;
     let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server, &servers));
-    checks.extend(brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await);
+    let mut of_brokers = brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await;
+    access::compare_brokers(&mut of_brokers);
+    checks.extend(of_brokers);
     if let Some(name) = &probe.options.producer_group {
         checks.extend(producers::check(&probe, name, &servers, MAX_BROKERS_AT_ONCE).await);
     }

@@ -2,7 +2,11 @@
 
 use rocketmq_transport::{Code, Peer};
 
-use super::{check::Checklist, connect, probe::Probe};
+use super::{
+    check::{Check, CheckStatus, Checklist},
+    connect,
+    probe::Probe,
+};
 use crate::{
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
@@ -32,6 +36,24 @@ pub(super) fn failed(probe: &Probe, list: &mut Checklist, step: &'static str, er
         Some(_) => ("wrong-access-key", "Correct --access-key, or create or enable the user at this broker."),
     };
     list.finding("credentials", name, error, remedy);
+}
+
+/// Changes the remedy for rejected credentials if another broker accepts them. A new secret in the
+/// application would lock it out of that broker.
+pub(super) fn compare_brokers(checks: &mut [Check]) {
+    let accepting =
+        checks.iter().find(|check| check.step == "credentials" && check.status == CheckStatus::Ok);
+    let Some(accepting) = accepting.map(|check| check.subject.clone()) else { return };
+    for check in checks {
+        if let CheckStatus::Finding { name: "wrong-secret-key" | "wrong-access-key", remedy } =
+            &mut check.status
+        {
+            *remedy = format!(
+                "The {accepting} accepts these credentials. Unless its access control is off, keep them, and \
+                 give the user the same secret at this broker as at that one."
+            );
+        }
+    }
 }
 
 /// The remark of a refusal by access control.

@@ -4,6 +4,7 @@
 //! if a second snapshot shows it too. Members may restart in between, so symptoms are identified by queue or
 //! setting, never by member id.
 
+mod filter;
 mod finding;
 mod lag;
 mod problem;
@@ -43,9 +44,12 @@ pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]
         list.skipped("group", "these checks need a name server, not a proxy");
         return list.checks;
     }
-    match watch(probe, name).await {
+    let admin = &Admin::new(Arc::clone(&probe.client)).timeout(probe.options.timeout);
+    match watch(admin, name, &probe.options).await {
         Ok((group, findings)) => {
-            report(&mut list, name, &Snapshot { group: &group, options: &probe.options }, &findings);
+            let snapshot = Snapshot { group: &group, options: &probe.options };
+            report(&mut list, name, &snapshot, &findings);
+            filter::check(admin, &mut list, &snapshot).await;
             for error in group.stranded_retries_errors() {
                 list.skipped("retries", format_args!("it is unknown whether any are stranded: {error}"));
             }
@@ -61,9 +65,11 @@ pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]
 }
 
 /// The last description, and the findings for the symptoms that have lasted.
-async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Vec<Finding>), AdminError> {
-    let options = &probe.options;
-    let admin = &Admin::new(Arc::clone(&probe.client)).timeout(options.timeout);
+async fn watch(
+    admin: &Admin,
+    name: &str,
+    options: &DoctorOptions,
+) -> Result<(GroupDescription, Vec<Finding>), AdminError> {
     let (first, mut lasting) = describe(admin, name, options).await?;
     let began = Instant::now();
     let mut group = first.clone();
@@ -150,10 +156,9 @@ fn report(list: &mut Checklist, name: &str, snapshot: &Snapshot<'_>, findings: &
         return;
     }
     let lag = snapshot.queues().filter_map(GroupQueue::lag).fold(0, i64::saturating_add);
-    list.ok(
-        "group",
-        format_args!("members: {}, queues: {}, lag: {lag}", group.members.len(), snapshot.queues().count()),
-    );
+    let bound = if group.is_lag_complete() { "" } else { "at least " };
+    let queues = snapshot.queues().count();
+    list.ok("group", format_args!("members: {}, queues: {queues}, lag: {bound}{lag}", group.members.len()));
     add_findings(list, name, findings, "group");
     add_findings(list, name, findings, "members");
     if group.members.is_empty() {

@@ -221,10 +221,10 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
         // These commands show no plan, so they must not reach another broker, which may be closed on purpose.
         let at_broker = |remedy: &str| fill_all(remedy, &[("BROKER", Some(&queues.broker_name))]);
         let remedy = &at_broker(&format!(
-            "Unless the broker is being drained, restore the permission with `rmq topic create --topic TOPIC \
-             --broker BROKER --update --permission read-write`, adding --queues if the topic has none there. \
-             After mqadmin wipeWritePerm, run `{}` instead. Permissions can also be removed by \
-             brokerPermission, or when a replica acts as master.",
+            "A move of the topic or a drain of the broker removes the permission on purpose. Otherwise restore \
+             it with `rmq topic create --topic TOPIC --broker BROKER --update --permission read-write`, adding \
+             --queues if the topic has none there. After mqadmin wipeWritePerm, run `{}` instead. Permissions \
+             can also be removed by brokerPermission, or when a replica acts as master.",
             fill(&add_permission, &[("BROKER", Some(&queues.broker_name))])
         ));
         if queues.perm & TopicRoute::PERM_WRITE == 0 || queues.write_queue_nums <= 0 {

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite, MessageQueue,
+    Client, EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite, MessageFilter, MessageQueue,
     doctor::{CheckStatus, DoctorOptions, diagnose},
 };
 use rocketmq_transport::{
@@ -188,6 +188,44 @@ async fn missing_and_wrong_keys_are_told_apart() {
     finds(&format!("{namesrv} --access-key bob"), &["wrong-access-key"]).await;
     let other = start(EmbeddedBroker::builder().credentials("alice", "another")).await;
     finds(&format!("{} --access-key alice", other.namesrv()), &["wrong-secret-key"]).await;
+}
+
+#[tokio::test]
+async fn a_secret_that_another_broker_accepts_is_not_to_be_changed() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2).credentials("alice", SECRET)).await;
+    let arguments = format!("{} -t t --access-key alice", cluster.namesrv());
+    for (refusing, advice) in [(1, "keep them"), (2, "Correct the secret key")] {
+        let refusal = "answer=16:check signature failed".parse().unwrap();
+        cluster.set_faults(FaultSite::Broker(refusing - 1), [refusal]).unwrap();
+        let steps = finds(&arguments, &vec!["wrong-secret-key"; refusing]).await;
+        let mut remedies = steps.iter().filter_map(|step| step["remedy"].as_str());
+        assert!(remedies.all(|remedy| remedy.contains(advice)), "{steps:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_that_matches_no_new_message_gets_a_note_with_their_tags() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2)).await;
+    let namesrv = cluster.namesrv();
+    rmq(&format!("produce -n {namesrv} -t t --tag paid --count 12")).await;
+    let client = Client::builder().namesrv(namesrv.as_str()).build().unwrap();
+    let none = "`Paid` matches none of the 12 newest messages read from t, so the group skips them. They have \
+                `paid` (12); tags are case-sensitive";
+    for (group, filter, expected) in [
+        ("misspelt", MessageFilter::tags(["Paid"]), json!([["note", none]])),
+        (
+            "rare",
+            MessageFilter::tags(["paid", "rare"]),
+            json!([["ok", "`paid || rare` matches 12 of 12 new messages of t"]]),
+        ),
+        ("all", MessageFilter::All, json!([])),
+    ] {
+        let member = client.group_consumer(group).subscribe("t", filter).build().unwrap();
+        member.start().await.unwrap();
+        let steps = finds(&format!("{namesrv} -g {group}"), &[]).await;
+        let steps = steps.iter().filter(|step| step["step"] == "filter");
+        assert_eq!(Value::from_iter(steps.map(|step| json!([step["status"], step["detail"]]))), expected);
+    }
 }
 
 #[tokio::test]
