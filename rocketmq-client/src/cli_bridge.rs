@@ -13,6 +13,7 @@ mod running_members;
 mod scan;
 pub mod table;
 pub mod templates;
+pub mod track;
 pub mod wrap;
 
 pub use std::sync::MutexGuard;

@@ -11,3 +11,5 @@ mod scope;
 mod stored_messages;
 mod stranded;
 mod topics;
+#[cfg(feature = "slow")]
+mod track;

@@ -188,6 +188,31 @@ impl Admin {
     }
 }
 
+#[cfg(feature = "cli")]
+impl BrokerCaller {
+    /// Searches the index for `key` with a timeout of its own, and does not wait for the index to catch up.
+    /// If the messages `are_small`, so that the largest response fits into a frame, that takes one request.
+    pub(crate) async fn search_now(
+        &self,
+        topic: &str,
+        key: &str,
+        key_kind: KeyKind,
+        are_small: bool,
+    ) -> Result<FoundMessages, AdminError> {
+        let broker = self.pipelined();
+        let query = &self.admin.key_query(topic, key, key_kind, broker.deadline());
+        query.found.cancel();
+        if !are_small {
+            return search(broker, query, false).await;
+        }
+        let mut retry =
+            BrokerRetry::new(&query.routes, &query.topic, &self.name, self.peer.clone(), query.deadline);
+        let limit = key_kind.max_records();
+        let found = query.find(&mut retry, limit, |body| Ok(Some(matches(self, query, body, limit)))).await;
+        Ok(found.map_err(|failure| AdminError::Broker(Box::new(failure)))?.unwrap_or_default())
+    }
+}
+
 /// Whether `address` belongs to `broker`. Replicas count too: a replica may have been the master, and log
 /// offsets are the same on both.
 fn announces(broker: &TopicBroker, address: SocketAddr) -> bool {
@@ -209,15 +234,6 @@ async fn search(
     query: &KeyQuery,
     estimates: bool,
 ) -> Result<FoundMessages, AdminError> {
-    let topic = broker.admin.qualify(&query.topic);
-    // The index only stores a hash of the topic and key, so filter out collisions.
-    let is_wanted = |message: &ReceivedMessage| {
-        broker.admin.qualify(message.queue().topic()) == topic
-            && match query.key_kind {
-                KeyKind::Unique => *message.message_id() == *query.key,
-                KeyKind::Unspecified => message.keys().any(|key| *key == *query.key),
-            }
-    };
     let mut retry =
         BrokerRetry::new(&query.routes, &query.topic, &broker.name, broker.peer.clone(), query.deadline);
     let limit = query.key_kind.max_records();
@@ -225,8 +241,7 @@ async fn search(
     let fitting =
         |bytes: usize| u8::try_from(frame.saturating_sub(bytes) / MAX_RECORD_BYTES).unwrap_or(u8::MAX);
     let read = |body: Bytes, asked: u8| {
-        let mut found = select(&broker, body.clone(), is_wanted);
-        found.is_truncated |= RecordSlices::new(body.clone()).count() >= asked.into();
+        let found = matches(&broker, query, body.clone(), asked);
         Ok((found.len() > 0 || found.is_truncated).then_some((found, body.len())))
     };
     // Query as for an ordinary key, because brokers ignore the maximum count in a unique-key query.
@@ -267,6 +282,22 @@ async fn search(
         (found, bytes) = more;
     }
     Ok(found)
+}
+
+/// The messages that match `query` in the `body` of a response to a request for `asked` records.
+fn matches(broker: &BrokerCaller, query: &KeyQuery, body: Bytes, asked: u8) -> FoundMessages {
+    let topic = broker.admin.qualify(&query.topic);
+    // The index only stores a hash of the topic and key, so filter out collisions.
+    let is_wanted = |message: &ReceivedMessage| {
+        broker.admin.qualify(message.queue().topic()) == topic
+            && match query.key_kind {
+                KeyKind::Unique => *message.message_id() == *query.key,
+                KeyKind::Unspecified => message.keys().any(|key| *key == *query.key),
+            }
+    };
+    let mut found = select(broker, body.clone(), is_wanted);
+    found.is_truncated |= RecordSlices::new(body).count() >= asked.into();
+    found
 }
 
 fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessage) -> bool) -> FoundMessages {

@@ -41,9 +41,13 @@ impl GroupListing {
     /// Whether brokers create this group for themselves or for Apache's tools.
     #[must_use]
     pub fn is_system(&self) -> bool {
-        SYSTEM_GROUPS.contains(&&*self.name)
-            || SYSTEM_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix))
+        is_system_group(&self.name)
     }
+}
+
+/// As [`GroupListing::is_system`].
+pub(crate) fn is_system_group(name: &str) -> bool {
+    SYSTEM_GROUPS.contains(&name) || SYSTEM_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The result of [`Admin::update_group`] on one broker.

@@ -53,6 +53,7 @@ mod sweep;
 mod terminal;
 mod tls;
 mod topic;
+mod track;
 mod typed_values;
 mod unanswered;
 mod usage;

@@ -95,6 +95,8 @@ const JSON_CASES: &[Case] = &[
     ("topic-kept", "topic delete -t t --yes", Embedded("code=215,answer=16:no")),
     ("found", "message get -t t --broker broker-0 --queue 0 --offset 0", Embedded("")),
     ("not-found", "message get -t t --broker broker-0 --queue 0 --offset 9", Embedded("")),
+    ("tracked", "message track -t t --key key", Embedded("")),
+    ("not-tracked", "message track -t t --key key", Embedded("code=14,answer=16:no")),
     ("read", "message read -t t --body base64", Embedded("")),
     ("not-read", "message read -t t", Embedded("code=11,answer=16:no")),
     ("dead", "dlq list -g dead", DeadLetter("")),
@@ -202,7 +204,8 @@ async fn prepare(setup: Setup) -> EmbeddedBroker {
     let broker = broker.start().await.expect("free ports");
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
     let producer = client.producer("writers").timeout(TIMEOUT).build().expect("valid settings");
-    let receipt = producer.send(Message::new("t", "body").with_tag("tag")).await.expect("a broker");
+    let receipt =
+        producer.send(Message::new("t", "body").with_tag("tag").with_keys(["key"])).await.expect("a broker");
     let offsets = [(MessageQueue::new("t", "broker-0", 0), 0)];
     client.offsets().timeout(TIMEOUT).commit("committing", offsets).await.into_complete().expect("a broker");
     let request = Request { code: Code(310), header: &Redelivery, body: "body".into() };

@@ -263,6 +263,25 @@ async fn a_key_with_many_matches_is_asked_for_twice() {
 }
 
 #[tokio::test]
+async fn a_message_is_tracked_in_a_hundred_groups_within_a_hundred_round_trips() {
+    let mut costs = Costs::default();
+    let cluster = Cluster::start(2, 4).await;
+    let queues = cluster.queues("t").await;
+    cluster.fill(&queues, 1, |topic, number| numbered(topic, number).with_keys(["k"])).await;
+    let offsets = cluster.client.offsets().timeout(PATIENCE);
+    for number in 0..100 {
+        let passed = queues.iter().map(|queue| (queue.clone(), 1));
+        offsets.commit(&format!("g{number}"), passed).await.into_complete().unwrap();
+    }
+    let id = cluster.broker.stored("t")[0].unique_key.clone().unwrap();
+    for (by, messages) in [(format!("--id {id}"), 1), ("--key k".to_owned(), queues.len())] {
+        let (out, _) = costs.run(&cluster, &format!("message track -t t {by} --output json"), 100).await;
+        assert_eq!(out.matches(r#""state":"passed""#).count(), 100 * messages);
+    }
+    costs.finish();
+}
+
+#[tokio::test]
 async fn other_commands_take_few_round_trips_in_a_large_cluster() {
     let mut costs = Costs::default();
     for (brokers, size) in sweep::cases([(1, 40), (4, 400)]) {

@@ -141,6 +141,7 @@ fn programs(version: &str) -> impl Iterator<Item = &'static str> {
         "RequestsOfFive",
         "SelectQueues",
         "Traces",
+        "Tracked",
     ];
     match version {
         "5.5.0" => [every_version, both, &newest].concat(),

@@ -221,7 +221,7 @@ pub(crate) enum Subcommand {
     /// An id records only the time since the start of a month, which is taken to be the current or the
     /// previous month. Java clients count in their local time zone.
     Id(IdArgs),
-    /// Finds and reads stored messages, without a consumer group
+    /// Finds, reads and tracks stored messages, without joining a consumer group
     #[command(subcommand)]
     Message(MessageCommand),
     /// Prints the offsets of a topic's queues, or a consumer group's lag

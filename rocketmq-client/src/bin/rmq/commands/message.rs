@@ -6,6 +6,7 @@ mod format;
 mod get;
 mod period;
 mod read;
+mod track;
 
 use std::process::ExitCode;
 
@@ -16,6 +17,7 @@ pub(crate) async fn run(command: MessageCommand) -> Result<ExitCode, CommandErro
     match command {
         MessageCommand::Get(args) => get::run(&args).await?,
         MessageCommand::Read(args) => read::run(&args).await?,
+        MessageCommand::Track(args) => track::run(&args).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

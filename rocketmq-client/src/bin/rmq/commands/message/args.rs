@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, value_parser};
 
 use crate::{
-    connect::args::ClientArgs,
+    connect::args::{AdminArgs, ClientArgs},
     input::time::OffsetPoint,
     output::{BodyFormat, OutputFormat, plan::ConfirmArgs},
 };
@@ -30,6 +30,63 @@ pub(crate) enum MessageCommand {
     ///
     /// Exit code: 0 everything read; 1 some queues or messages could not be read; 2 invalid arguments.
     Read(ReadMessagesArgs),
+    /// Shows what has become of a message in each consumer group
+    ///
+    /// The command changes nothing, and never reads as one of the groups. A group has one of these
+    /// states:
+    ///
+    ///   passed       its offset has passed the message, and no retry is pending
+    ///   waiting      its offset has not passed the message; a member may have it already
+    ///   filtered     its current tag filter excludes the message
+    ///   retry        a retry waits for its delay, or for the group
+    ///   dead letter  the message is in its dead-letter queue
+    ///   unknown      it has no offset or broadcasts, the topic is static, or a broker has failed
+    ///
+    /// `passed` does not prove that a handler succeeded. A reset, a start position or an earlier filter
+    /// also moves an offset. A POP group's offset passes a message when it is delivered, and its retry
+    /// appears only after the invisible time. Only trace records show a handler's result, and they are
+    /// listed if the consumers write any.
+    ///
+    /// Everything is found through the index of the topic's masters, which returns up to 32 copies of an
+    /// id, or 64 matches of a key. That includes a message that is delayed, recalled, uncommitted, or
+    /// discarded after the last transaction check. A recall is found only by id. A broker that has left
+    /// the route is not searched.
+    ///
+    /// JSON output has one line per message. Its `place` is topic, delayed, recalled, uncommitted,
+    /// discarded, or missing if only a retry or a dead letter is left. Each entry of `groups` has a
+    /// `state`, which is spelt dead_letter for a dead letter, and `trace` lists the deliveries.
+    ///
+    /// Exit code: 0 tracked; 1 not found, or the result is incomplete; 2 invalid arguments.
+    #[command(verbatim_doc_comment)]
+    Track(TrackMessageArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("by").required(true))]
+pub(crate) struct TrackMessageArgs {
+    /// The topic to which the message was sent
+    #[arg(short, long, value_name = "NAME")]
+    pub(crate) topic: String,
+
+    /// The message id assigned by the producer, or the offset id assigned by the broker
+    #[arg(long, group = "by", value_parser = word)]
+    pub(crate) id: Option<String>,
+
+    /// A message key. Each message with it is tracked
+    #[arg(long, group = "by", value_parser = word)]
+    pub(crate) key: Option<String>,
+
+    /// Only these consumer groups, separated by commas [default: all that have offsets in the topic, or
+    /// members that subscribe to it]
+    #[arg(short, long = "group", value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) groups: Vec<String>,
+
+    /// The topic to which consumers write their traces
+    #[arg(long, value_name = "NAME", default_value = "RMQ_SYS_TRACE_TOPIC")]
+    pub(crate) trace_topic: String,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
 }
 
 #[derive(Debug, Args)]
