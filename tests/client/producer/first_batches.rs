@@ -1,7 +1,10 @@
 //! A new producer cannot batch messages without keys until a broker has stored one (`keyless_messages.rs`).
 //! That must not fail them at brokers that are slow, busy or frozen.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use rocketmq_client::{AutoBatch, Message, Producer, ProducerBuilder, transport::Limit};
@@ -11,7 +14,7 @@ use crate::{
     producer::{durability_probes::send_list, keyless_messages::UNORDERED, ordered_sends::requests},
     support::{
         link::Link,
-        network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, THREE_BROKERS, TWO_BROKERS, answer},
+        network::{MS, Network, ONE_QUEUE, Reply, SEND, STORED, THREE_BROKERS, TWO_BROKERS, answer, lock},
         values::SECOND,
     },
 };
@@ -190,13 +193,19 @@ async fn a_first_burst_of_small_submitted_messages_does_not_overload_the_slowest
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_beginning_of_a_large_burst_of_sends_is_unbatched() {
+async fn a_first_burst_of_sends_does_not_overload_a_weak_broker() {
     let network = Network::default();
     network.name_server(ONE_QUEUE);
-    let broker = network.always("a:1", Reply::Stored(100 * MS, 0));
+    // It serves 250 requests a second, one after the other.
+    let free_at = Mutex::new(Instant::now());
+    let broker = network.peer("a:1", move |_, _| {
+        let mut free_at = lock(&free_at);
+        *free_at = Instant::now().max(*free_at) + 4 * MS;
+        Reply::Stored(*free_at - Instant::now(), 0)
+    });
     let producer = builder(&network).build().unwrap();
     assert_eq!(count_failures(&producer, "auto_batch", &messages(5_000)).await, 0);
-    assert!(broker.count(SEND) < 1_100, "{} requests", broker.count(SEND));
+    assert!(broker.count(SEND) < 300, "{} requests", broker.count(SEND));
 }
 
 #[tokio::test(start_paused = true)]

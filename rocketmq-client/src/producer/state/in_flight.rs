@@ -71,5 +71,5 @@ impl Drop for BatchPermit {
 
 /// Partly filled batches wait while at least this many batches are in flight.
 const MAX_IN_FLIGHT: usize = 4;
-/// Far below the 10,000 sends that a broker queues, and the transport's default limits.
-const MAX_UNBATCHED: u16 = 1_024;
+/// One default batch. Later batches queue behind these requests, so even a weak broker must finish them soon.
+const MAX_UNBATCHED: u16 = 256;
