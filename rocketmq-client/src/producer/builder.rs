@@ -432,19 +432,18 @@ impl ProducerBuilder {
         let transactions = client.add_transaction_checker(&member, self.transaction_checker);
         let mut limits = self.auto_batch.unwrap_or_default();
         limits.max_bytes = limits.max_bytes.min(settings.max_message_size);
-        let permits = self.max_in_flight.map(SendPermits::new);
         Ok(ProducerState {
             member,
             transactions,
             keys: UniqueKeys::at(client.identity.address),
             keyless: KeylessTopics::new(client.routes.clone()),
             client,
-            batcher: Batcher::new(limits, self.max_submitted, settings.timeout, permits.as_ref()),
+            batcher: Batcher::new(limits, self.max_submitted, settings.timeout),
             turns: Turns::default(),
             batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             response_time: ResponseTime::default(),
-            permits,
+            permits: self.max_in_flight.map(SendPermits::new),
             denials: ProxyDenials::default(),
             settings,
             before_send: self.before_send,

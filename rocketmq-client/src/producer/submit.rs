@@ -82,7 +82,7 @@ impl Producer {
     ///
     /// The first messages without [keys](Message::with_keys) go alone, since a compacted topic refuses them
     /// only then. Until one has its response, the call accepts one for each queue if they have sharding keys.
-    /// Until one is stored, it accepts 128 without sharding keys, or `max_in_flight` if that is less.
+    /// Until one is stored, it accepts 128 without sharding keys.
     ///
     /// This adapts to links of about 100 kB/s or more, but accepted messages can time out if the link
     /// suddenly slows down. If slow responses limit the throughput, raise `timeout`. All topics share the
@@ -447,6 +447,7 @@ impl<'p> Submission<'p> {
             timeout: settings.timeout,
             on_outage: on_outage(settings.when_unreachable, settings.attempts),
             needs_durability: !settings.accepts_not_durable,
+            has_turn: false,
         };
         // The message's task will take the turn. A second message would only fail behind the first, and its
         // caller might have to wait for capacity.

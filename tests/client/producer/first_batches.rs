@@ -125,7 +125,8 @@ async fn a_broker_that_never_stores_holds_up_a_loop_with_sharding_keys_for_only_
         for message in with_sharding_keys(messages(400), 400) {
             pending.extend(producer.submit(message).await);
         }
-        assert!(began.elapsed() < 3_100 * MS, "{fault}: {:?}", began.elapsed());
+        // A frozen broker also gets a second to respond to its first probe.
+        assert!(began.elapsed() < 4_100 * MS, "{fault}: {:?}", began.elapsed());
         let stored = join_all(pending).await.iter().filter(|outcome| outcome.is_ok()).count();
         let received = requests(&healthy).iter().flat_map(|request| request.split(' ')).count();
         assert!(stored == received && stored > 150, "{fault}: {stored} of {received}");
@@ -169,13 +170,22 @@ async fn every_broker_soon_gets_whole_batches() {
 #[tokio::test(start_paused = true)]
 async fn a_first_burst_needs_no_more_turns_than_max_in_flight_has_time_for() {
     let cases =
-        [("auto_batch", 1, 200), ("auto_batch", 8, 1_400), ("submit", 1, 1_400), ("submit", 8, 1_700)];
+        [("auto_batch", 1, 1_700), ("auto_batch", 8, 1_700), ("submit", 1, 1_400), ("submit", 8, 1_700)];
     // Each new producer begins at a random queue.
     for (way, requests, millis) in [cases; 6].concat() {
         let limit = Limit { requests, bytes: 1 << 30 };
         let producer = builder(&slow_cluster(millis * MS)).max_in_flight(limit).build().unwrap();
         assert_eq!(count_failures(&producer, way, &messages(200)).await, 0, "{way} with {requests}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_first_burst_that_is_refused_does_not_overflow_the_stack() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.always("a:1", answer(13, "illegal"));
+    let producer = builder(&network).max_in_flight(Limit { requests: 1, bytes: 1 << 30 }).build().unwrap();
+    assert_eq!(count_failures(&producer, "auto_batch", &messages(1_000)).await, 1_000);
 }
 
 #[tokio::test(start_paused = true)]

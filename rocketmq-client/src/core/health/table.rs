@@ -65,7 +65,7 @@ struct HealthRecord {
 pub(crate) struct Silence {
     /// When the first unanswered request after the broker's last response began.
     pub(crate) since: Instant,
-    /// When the first probe after that request will have ended.
+    /// Until then, the first probe after that request, or a new dial, may still get a response.
     pub(crate) probed_by: Instant,
 }
 

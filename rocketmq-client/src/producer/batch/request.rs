@@ -82,7 +82,7 @@ impl<'a> Sending<'a> {
         let options = SendOptions { deadline, queue: queue.cloned(), ..SendOptions::default() };
         let spec = list::describe(producer, self.entries.iter().map(|it| &it.message), &self.ids, options);
         // Each entry makes a shutdown wait for it.
-        SendSpec { is_ordered: queue.is_some(), in_progress: None, ..spec }
+        SendSpec { is_ordered: queue.is_some(), shares_permit: self.shares_permit, in_progress: None, ..spec }
             .starting_at(self.first_queue.as_ref())
     }
 

@@ -51,6 +51,8 @@ pub(super) struct Sending<'a> {
     pub(super) ids: Vec<UniqueKey>,
     /// The queue that the request tries first.
     pub(super) first_queue: Option<MessageQueue>,
+    /// See [`SendSpec::shares_permit`].
+    pub(super) shares_permit: bool,
 }
 
 /// Whether `message` may share a request with other messages, regardless of its size.
@@ -103,7 +105,7 @@ impl<'a> BatchSender<'a> {
     }
 
     pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
-        Sending { sender: self, entries, ids: Vec::new(), first_queue: None }
+        Sending { sender: self, entries, ids: Vec::new(), first_queue: None, shares_permit: false }
     }
 
     /// Finds a runtime to take over a dropped task, among the runtimes that submitted its messages.

@@ -33,7 +33,6 @@ use crate::{
             batcher::MAX_PERMIT_WAIT,
             in_flight::BatchPermit,
             keyless::is_keyless,
-            permits::SendPermits,
         },
     },
     runtime::{
@@ -120,18 +119,13 @@ impl BatchTask {
         sending.fail_except(&mut end, |entry| self.batch.is_wanted(entry) && !is_late(entry, now));
         match division {
             Some(division) if sending.entries.len() > 1 => boxed(self.divide(sending, *division)).await,
-            _ => self.separate(sending, usize::MAX),
+            _ => self.separate(sending),
         }
     }
 
-    /// Gives each of the first `count` messages a request of its own. Any others stay together.
-    fn separate<'a>(&'a self, mut rest: Sending<'a>, count: usize) -> Vec<Sending<'a>> {
-        let alone = rest.entries.drain(..count.min(rest.entries.len()));
-        let mut parts = Vec::from_iter(alone.map(|entry| self.sender().sending(vec![entry])));
-        if !rest.entries.is_empty() {
-            parts.push(rest);
-        }
-        parts
+    /// Gives each message a request of its own.
+    fn separate<'a>(&'a self, mut sending: Sending<'a>) -> Vec<Sending<'a>> {
+        sending.entries.drain(..).map(|entry| self.sender().sending(vec![entry])).collect()
     }
 
     /// Takes one message out of `rest` as the head, which goes to the picked queue. The others do not wait
@@ -139,6 +133,7 @@ impl BatchTask {
     async fn divide<'a>(&'a self, mut rest: Sending<'a>, division: Division) -> Vec<Sending<'a>> {
         let Division { cause, queue } = division;
         let deadline = first_deadline(&rest.entries);
+        let (count, bytes) = (rest.entries.len(), rest.entries.iter().map(|entry| entry.size).sum());
         let index = rest.entries.iter().position(|entry| is_keyless(&entry.message)).unwrap_or(0);
         let mut head = self.sender().sending(vec![rest.entries.remove(index)]);
         head.first_queue = Some(queue.clone());
@@ -149,9 +144,9 @@ impl BatchTask {
         }
         let accepting = || self.producer.keyless.accepting_broker(queue.topic());
         // In a large burst, later batches wait here for the responses to the first ones.
-        let _unbatched = match (accepting(), &self.producer.permits) {
-            (None, None) => until(deadline.at(), self.batch.in_flight.unbatch(rest.entries.len() + 1)).await,
-            _ => None,
+        let _permits = match accepting() {
+            None => until(deadline.at(), self.admit_fragments(count, bytes)).await,
+            Some(_) => None,
         };
         // If the rest has preferred the accepting broker already, the pick has avoided that broker.
         if let Some(broker) = accepting()
@@ -160,11 +155,20 @@ impl BatchTask {
             rest.first_queue = Some(MessageQueue::new(Arc::clone(queue.shared_topic()), broker, queue.id()));
             return vec![rest, head];
         }
-        // Messages beyond `max_in_flight` have to wait for a response anyway, and can then share a request.
-        let permits = self.producer.permits.as_ref().map_or(usize::MAX, SendPermits::available);
-        rest.first_queue = Some(queue);
-        self.send_all(iter::once(head).chain(self.separate(rest, permits.saturating_sub(1))).collect()).await;
+        let mut fragments = Vec::from_iter(iter::once(head).chain(self.separate(rest)));
+        fragments.iter_mut().for_each(|fragment| fragment.shares_permit = true);
+        self.send_all(fragments).await;
         Vec::new()
+    }
+
+    /// Waits until a batch may fall apart. It still counts as one send for `max_in_flight`, or else most of
+    /// its messages would have to wait for a response before their own request.
+    async fn admit_fragments(&self, count: usize, bytes: usize) -> impl Sized {
+        let unbatched = self.batch.in_flight.unbatch(count).await;
+        match &self.producer.permits {
+            Some(permits) => (unbatched, Some(permits.take(bytes).await)),
+            None => (unbatched, None),
+        }
     }
 
     /// Waits until the batch is full, or its delay has passed and it has a permit.

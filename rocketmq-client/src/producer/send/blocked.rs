@@ -58,8 +58,13 @@ impl<'s> BlockedSend<'_, 's> {
                 timeout: self.routing.queue().map_or(Duration::MAX, |_| spec.deadline.budget()),
                 on_outage: on_outage(spec.when_unreachable, spec.attempts),
                 needs_durability: spec.needs_durability(),
+                has_turn: self.turn.is_some(),
             };
-            match breaker.verdict(self.history.now(), |broker| spec.producer.turns.take(broker, self.turn)) {
+            let take_turn = |broker: &_| {
+                *self.turn = spec.producer.turns.take(broker);
+                self.turn.is_some()
+            };
+            match breaker.verdict(self.history.now(), take_turn) {
                 Verdict::Proceed => return Ok(None),
                 Verdict::Wait(end) => return Ok(end),
                 Verdict::Recheck(check) => {
@@ -139,7 +144,7 @@ impl<'s> BlockedSend<'_, 's> {
 
     /// Undoes [`suspend`](Self::suspend): waits for a new permit, and retains the payload again.
     async fn resume(self) -> Result<(), SendErrorKind> {
-        let Some(permits) = &self.spec.producer.permits else { return Ok(()) };
+        let Some(permits) = self.spec.permits() else { return Ok(()) };
         *self.permit = Some(wait_for_permit(self.spec, permits, self.history).await?);
         self.payload.retain(self.spec)
     }

@@ -38,6 +38,7 @@ pub(crate) struct Breaker<'a> {
     pub(crate) timeout: Duration,
     pub(crate) on_outage: OnOutage,
     pub(crate) needs_durability: bool,
+    pub(crate) has_turn: bool,
 }
 
 /// What a send does next.
@@ -79,7 +80,7 @@ impl OutageStage {
 }
 
 impl Breaker<'_> {
-    /// Applies the rule. `take_turn` is given the broker's name, and returns whether the send has the turn.
+    /// Applies the rule. `take_turn` is given the broker's name, and returns whether the send gets the turn.
     #[cold]
     pub(crate) fn verdict(self, now: Instant, take_turn: impl FnOnce(&Arc<str>) -> bool) -> Verdict {
         let ProducerState { client, settings, .. } = self.producer;
@@ -99,14 +100,19 @@ impl Breaker<'_> {
         match stage {
             OutageStage::Short(end) => return Verdict::Wait(end),
             // Without a working broker, failing early would only make the caller use up its input.
-            OutageStage::Long if !settings.has_breaker || !self.has_working_broker(now) => {
+            OutageStage::Long if self.has_turn || !settings.has_breaker || !self.has_working_broker(now) => {
                 return Verdict::Wait(None);
             }
             OutageStage::Long
                 if take_turn(latency.map_or(self.queue.shared_broker(), |it| &it.broker.name)) =>
             {
-                // If a probe of the durability is due, this send is that probe.
-                latency.inspect(|it| it.durability.expect_probe(now));
+                if let Some(latency) = latency {
+                    // This send may find that the broker has recovered, so the others wait a moment for it.
+                    latency.durability.expect_probe(now);
+                    if self.on_outage == OnOutage::Wait {
+                        client.brokers.expect_dial(&latency.broker, self.timeout / DIAL_GRACE_DIVISOR, now);
+                    }
+                }
                 return Verdict::Wait(None);
             }
             OutageStage::Long | OutageStage::NotAwaited => {}
@@ -165,5 +171,7 @@ impl Breaker<'_> {
     }
 }
 
-/// How often a send checks whether a silent broker has responded to its first probe.
+/// The other sends wait for a dial of the turn's holder for this fraction of their timeout: 100 ms of 3 s.
+const DIAL_GRACE_DIVISOR: u32 = 30;
+/// How often a send checks whether a silent broker has responded to a probe.
 const PROBE_POLL: Duration = Duration::from_millis(10);

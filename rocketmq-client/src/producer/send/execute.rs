@@ -49,7 +49,7 @@ pub(crate) async fn execute(
     if spec.is_shut_out() {
         return Err(SendErrorKind::Closed);
     }
-    let permit = match &spec.producer.permits {
+    let permit = match spec.permits() {
         Some(permits) => Some(boxed(wait_for_permit(spec, permits, history)).await?),
         None => None,
     };

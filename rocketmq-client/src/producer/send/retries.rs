@@ -267,7 +267,7 @@ impl Retries {
         if history.wait(spec, until_in_time(spec, fits)).await?.is_none() {
             return Err(history.last_failure());
         }
-        if let Some(permits) = &spec.producer.permits {
+        if let Some(permits) = spec.permits() {
             *permit = Some(wait_for_permit(spec, permits, history).await?);
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::{
             plan,
             retry::{Duplicates, WhenUnreachable},
         },
-        state::ProducerState,
+        state::{ProducerState, permits::SendPermits},
     },
     protocol::{code, operation::Operation, produce::send::SendRequest},
 };
@@ -35,6 +35,8 @@ pub(crate) struct SendSpec<'p> {
     pub(crate) compressed: Option<CompressionFormat>,
     /// Whether later messages of the queue wait for this send, and must not overtake it.
     pub(crate) is_ordered: bool,
+    /// Whether the message is part of a batch that holds one `max_in_flight` permit for all its requests.
+    pub(crate) shares_permit: bool,
     /// The queue that the caller has chosen.
     pub(crate) queue: Option<MessageQueue>,
     /// The name of the broker to try first. `None` means round-robin.
@@ -107,6 +109,7 @@ impl<'p> SendSpec<'p> {
             is_checked: false,
             compressed: None,
             is_ordered: false,
+            shares_permit: false,
             queue: options.queue,
             first_broker: None,
             first_queue_id: 0,
@@ -133,6 +136,12 @@ impl<'p> SendSpec<'p> {
     /// sent.
     pub(super) fn is_shut_out(&self) -> bool {
         self.producer.member.is_closed() && self.in_progress.is_some()
+    }
+
+    /// The permits of `max_in_flight`, if the send needs one of its own.
+    #[inline]
+    pub(super) fn permits(&self) -> Option<&'p SendPermits> {
+        self.producer.permits.as_ref().filter(|_| !self.shares_permit)
     }
 
     pub(super) const fn is_ordered(&self) -> bool {

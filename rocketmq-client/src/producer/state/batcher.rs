@@ -134,8 +134,6 @@ pub(crate) struct Batcher {
     pub(crate) requests: Semaphore,
     /// Wakes waiting `submit` and `flush` calls when submitted messages or batches finish.
     pub(crate) finished: Notify,
-    /// How many submitted messages of a topic can be in flight with a request each.
-    max_unbatched: usize,
     state: Mutex<BatcherState>,
 }
 
@@ -219,12 +217,7 @@ pub(crate) type JoinResult = Result<(BatchSlot, bool), Box<(BatchEntry, NotJoine
 type PausedEntries = Vec<(BatchEntry, SendErrorKind)>;
 
 impl Batcher {
-    pub(crate) fn new(
-        limits: AutoBatch,
-        room: Limit,
-        timeout: Duration,
-        in_flight: Option<&SendPermits>,
-    ) -> Self {
+    pub(crate) fn new(limits: AutoBatch, room: Limit, timeout: Duration) -> Self {
         let state = BatcherState {
             topics: TopicTable::default(),
             submitted: Submitted::default(),
@@ -240,7 +233,6 @@ impl Batcher {
             }),
             requests: Semaphore::new(MAX_SUBMITTED_REQUESTS),
             finished: Notify::new(),
-            max_unbatched: in_flight.map_or(usize::MAX, SendPermits::available).min(MAX_SUBMITTED_REQUESTS),
             state: Mutex::new(state),
         }
     }
@@ -288,7 +280,7 @@ impl Batcher {
         if !topic.accepts_keyless && joining == Joining::Submitted && is_keyless(&entry.message) {
             // The batch may fall apart, and the window does not count the cost of so many requests.
             topic.accepts_keyless = keyless.accepting_broker(entry.message.topic()).is_some();
-            if !topic.accepts_keyless && topic.unordered >= self.max_unbatched {
+            if !topic.accepts_keyless && topic.unordered >= MAX_SUBMITTED_REQUESTS {
                 return Err(Box::new((entry, NotJoined::Full(topic.usage.full()))));
             }
         }

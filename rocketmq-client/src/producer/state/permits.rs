@@ -40,11 +40,6 @@ impl SendPermits {
         Some(SendPermit { send, bytes: self.bytes.try_acquire_many(self.charge(bytes)).ok()? })
     }
 
-    /// How many more sends the limit on their number allows now.
-    pub(crate) fn available(&self) -> usize {
-        self.sends.available_permits()
-    }
-
     /// Releases the [forgotten](SendPermit::forget) permits for bodies of these sizes.
     pub(crate) fn release(&self, sizes: impl ExactSizeIterator<Item = usize>) {
         self.sends.add_permits(sizes.len());

@@ -9,21 +9,19 @@ use crate::runtime::sync::Mutex;
 pub(crate) struct Turns(Mutex<Vec<Weak<Arc<str>>>>);
 
 /// The right to wait for the broker with this name. Dropping it passes it on to the next send that asks.
-pub(crate) struct Turn(Arc<Arc<str>>);
+pub(crate) type Turn = Arc<Arc<str>>;
 
 impl Turns {
-    /// Puts the turn for `broker` into `held`, unless another send has it. Returns whether `held` has it now.
-    pub(crate) fn take(&self, broker: &Arc<str>, held: &mut Option<Turn>) -> bool {
-        if held.as_ref().is_some_and(|turn| *turn.0 == *broker) {
-            return true;
-        }
+    /// Takes the turn for `broker`, unless another send has it.
+    pub(crate) fn take(&self, broker: &Arc<str>) -> Option<Turn> {
         let mut turns = self.0.lock();
         turns.retain(|turn| turn.strong_count() > 0);
         if is_taken(&turns, broker) {
-            return false;
+            return None;
         }
-        turns.push(Arc::downgrade(&held.insert(Turn(Arc::new(Arc::clone(broker)))).0));
-        true
+        let turn = Arc::new(Arc::clone(broker));
+        turns.push(Arc::downgrade(&turn));
+        Some(turn)
     }
 
     pub(crate) fn is_free(&self, broker: &str) -> bool {

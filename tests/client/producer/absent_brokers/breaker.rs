@@ -47,6 +47,28 @@ async fn one_send_of_each_producer_waits_and_all_resume_with_the_first_response(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_burst_does_not_fail_at_a_broker_that_accepts_connections_again() {
+    for (submits, seconds) in [false, true].into_iter().flat_map(|it| [10, 11, 23, 40].map(|time| (it, time)))
+    {
+        let (producer, servers) = started(|it| it).await;
+        sleep(MS).await;
+        servers.network.remove("b:1");
+        servers.brokers[1].cut();
+        producer.send(keyed(1)).await.unwrap_err();
+        sleep(seconds * SECOND).await;
+        servers.network.always("b:1", STORED);
+        sleep(500 * MS).await;
+        let send = async |key| match submits {
+            true => producer.submit(keyed(key)).await?.await,
+            false => producer.send(keyed(key)).await,
+        };
+        for sent in join_all([1, 4, 7].map(send)).await {
+            sent.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_waiter_passes_its_turn_on() {
     let (producer, servers) = started(|it| it).await;
     sleep(MS).await;

@@ -1,6 +1,6 @@
 //! The function `publish` of the guide to order, and that of version 0.3.0, which applications have copied.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc};
 
 use rocketmq_client::{EmbeddedBroker, Message, Producer, SendError};
 use rocketmq_transport::{AclSigner, test_support::steady_clock};
@@ -14,26 +14,24 @@ use crate::{
     },
 };
 
-/// Returns when each event is stored or dropped. Fails only if trying again would not help.
-async fn publish(producer: &Producer, mut events: Vec<Message>) -> Result<(), SendError> {
-    loop {
-        let outcomes = producer.send_in_order(&events).await;
-        for (event, outcome) in std::mem::take(&mut events).into_iter().zip(outcomes) {
-            match outcome {
-                Ok(_) => {}
-                Err(error) if error.is_caused_by_message() => eprintln!("dropping an event: {error}"),
-                Err(error) if error.is_permanent() => return Err(error),
-                Err(_) => events.push(event), // The client has logged the failure.
+/// Removes the events that it has stored or dropped. Fails only if calling it again would not help.
+async fn publish(producer: &Producer, events: &mut Vec<Message>) -> Result<(), SendError> {
+    let outcomes = producer.send_in_order(events).await;
+    let mut permanent = None;
+    for (event, outcome) in std::mem::take(events).into_iter().zip(outcomes) {
+        match outcome {
+            Ok(_) => {}
+            Err(error) if error.is_caused_by_message() => eprintln!("dropping an event: {error}"),
+            Err(error) => {
+                events.push(event);
+                permanent = permanent.or(error.is_permanent().then_some(error));
             }
         }
-        if events.is_empty() {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
+    permanent.map_or(Ok(()), Err)
 }
 
-/// Removes the events that it has stored or dropped. Fails only if calling it again would not help.
+/// The same function, as the guide of 0.3.0 had it.
 async fn old_publish(producer: &Producer, events: &mut Vec<Message>) -> Result<(), SendError> {
     let mut refused = HashSet::new();
     let mut sends = Vec::new();
@@ -77,7 +75,7 @@ fn event(key: &str, body: impl Into<Vec<u8>>) -> Message {
 #[test]
 fn the_guide_has_this_function() {
     let source = include_str!("guide.rs");
-    let function = source.split("\n\n").find(|item| item.starts_with("/// Returns when")).unwrap();
+    let function = source.split("\n\n").find(|item| item.starts_with("/// Removes")).unwrap();
     assert!(function.ends_with("\n}") && include_str!("../../../../docs/guide/order.md").contains(function));
 }
 
@@ -129,7 +127,8 @@ async fn a_wrong_secret_drops_nothing_and_a_message_that_is_too_large_drops_only
         assert!(old_publish(&producer("wrong"), &mut valid).await.unwrap_err().is_permanent());
         assert_eq!(valid.len(), 3);
     }
-    assert!(publish(&producer("wrong"), valid).await.unwrap_err().is_permanent());
+    assert!(publish(&producer("wrong"), &mut valid).await.unwrap_err().is_permanent());
+    assert_eq!(valid.len(), 3);
 
     let producer = producer("secret");
     for _ in 0..3 {
@@ -140,7 +139,10 @@ async fn a_wrong_secret_drops_nothing_and_a_message_that_is_too_large_drops_only
     assert!(events.is_empty());
 
     let bodies = ["returned".to_owned(), "x".repeat(2_000), "x".repeat(5_000), "refunded".into()];
-    publish(&producer, bodies.map(|body| event("1", body)).into()).await.unwrap();
+    events.extend(bodies.map(|body| event("1", body)));
+    for _ in 0..3 {
+        publish(&producer, &mut events).await.unwrap();
+    }
     let stored = Vec::from_iter(broker.stored("orders").iter().map(|stored| stored.body.clone()));
     assert_eq!(stored[3..], ["returned", "refunded"]);
 }
