@@ -5,10 +5,12 @@ pub mod copies;
 pub mod decoding;
 mod groups;
 pub mod json;
+pub mod moves;
 mod ordered_sender;
 mod placed_message;
 pub(crate) mod protocol;
 pub mod retries;
+pub mod retry_queue;
 mod running_members;
 mod scan;
 pub mod table;
@@ -23,7 +25,7 @@ use rocketmq_transport::PeerError;
 
 pub use self::{
     groups::{GroupList, has_group, list_groups, overwrite_offsets, queue_reset},
-    ordered_sender::{OrderedSender, may_be_too_large},
+    ordered_sender::{OrderedSender, SharedWindow, may_be_too_large},
     placed_message::{PlacedMessage, keep_stored_bodies},
     running_members::{ConsumerKind, MemberKind, RunningMembers},
     scan::{ReadAhead, is_filtered_exactly, scan},

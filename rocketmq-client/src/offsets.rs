@@ -299,6 +299,16 @@ impl Offsets {
         checks.run(OffsetOperation::Reported { group: Arc::clone(group) }, queues, |offset| offset).await
     }
 
+    /// Like [`committed`](Self::committed), but with one plain request for each queue. Version 4 may then
+    /// report a missing offset as 0.
+    pub(crate) async fn committed_or_zero(
+        &self,
+        group: &str,
+        queues: Vec<MessageQueue>,
+    ) -> OffsetResults<Option<i64>> {
+        self.run(OffsetOperation::Reported { group: group.into() }, queues, |offset| offset).await
+    }
+
     /// Commits the next offset that the consumer `group` will read, for each queue. If a queue is passed in
     /// more than once, the last offset wins. Brokers also accept an offset past the end of the queue.
     ///

@@ -6,6 +6,7 @@ use crate::{
         Message,
         properties::{ORIGIN_MESSAGE_ID, ORIGINAL_POSITION, RETRY_TOPIC, TRANSFER_FLAG},
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
+        received::ReceivedMessage,
         validate,
     },
 };
@@ -44,6 +45,13 @@ pub fn set_origin(copy: &mut Message, origin: String) {
     }
 }
 
+/// Whether the properties of `original` are certain to leave room for [`ORIGIN`] and [`ORIGINAL_ID`].
+#[must_use]
+pub fn has_room_for_origin(original: &ReceivedMessage) -> bool {
+    let length: usize = original.properties().map(|(name, value)| name.len() + value.len() + 2).sum();
+    length + MAX_ADDED <= MAX_WITH_ID
+}
+
 /// Makes `client` look up its route of `topic` again, in the background.
 pub fn refresh_route(client: &Client, topic: &str) {
     client.0.routes.request_refresh(&topic.into());
@@ -68,3 +76,5 @@ const OF_THE_SENDER: [&str; 2] = ["BUYER_ID", "TRACE_CONTEXT"];
 const OF_A_FAILURE: [&str; 4] = [RETRY_TOPIC, ORIGIN_MESSAGE_ID, "DLQ_ORIGIN_MESSAGE_ID", "DLQ_ORIGIN_TOPIC"];
 /// With longer properties, an addition could take a copy beyond the 32 KiB that brokers allow.
 const MAX_WITH_ID: usize = 32_200;
+/// More than a copy adds to the properties of its original.
+const MAX_ADDED: usize = 1_024;

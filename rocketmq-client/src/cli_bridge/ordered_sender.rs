@@ -11,9 +11,13 @@ use std::{
         Arc,
         atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Notify, OnceCell},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::placed_message::{PlacedMessage, unify_formats};
@@ -42,8 +46,7 @@ pub struct OrderedSender {
     producer: Producer,
     topic: Arc<str>,
     route: OnceCell<Arc<PublishRoute>>,
-    /// Limits the bytes of a round.
-    window: Mutex<SendWindow>,
+    window: Arc<SharedWindow>,
     /// Counts the messages without an order.
     spread: AtomicU32,
 }
@@ -51,8 +54,14 @@ pub struct OrderedSender {
 impl OrderedSender {
     /// A sender for `topic`. It uses the producer's settings, but not its hooks, spans or metrics.
     pub fn new(producer: Producer, topic: Arc<str>) -> Self {
-        let window = Mutex::new(SendWindow::new(producer.0.settings.timeout));
+        let window = Arc::new(SharedWindow::new(producer.0.settings.timeout));
         Self { producer, topic, route: OnceCell::new(), window, spread: AtomicU32::new(0) }
+    }
+
+    /// Replaces the sender's own window by one that it shares with other senders on the same link.
+    #[must_use]
+    pub fn with_window(self, window: Arc<SharedWindow>) -> Self {
+        Self { window, ..self }
     }
 
     /// The queue that the sharding key or the lite topic of `message` selects, if it has one.
@@ -138,8 +147,8 @@ impl OrderedSender {
         let has_one_queue = self.route.get().is_some_and(|route| route.keys().queues() == 1);
         let mut next = 0;
         while next < list.limit() {
+            let (count, bytes) = self.window.admit(&messages[next..]).await;
             let began = Instant::now();
-            let (count, bytes) = self.admit(&messages[next..], began);
             let mut lanes = BTreeMap::<_, Vec<_>>::new();
             for (index, placed) in messages.iter().enumerate().skip(next).take(count) {
                 // Messages without an order have lanes of their own, so that they can move to another broker.
@@ -147,26 +156,61 @@ impl OrderedSender {
             }
             next += count;
             let round = join_all(lanes.values().map(|indexes| list.send_lane(indexes)));
-            let release = |took| self.window.lock().remove(bytes, took, Instant::now());
+            let release = |took| self.window.release(bytes, took);
             let is_stored = on_cancel(round, || release(None)).await.into_iter().all(|is_stored| is_stored);
             release(is_stored.then(|| began.elapsed()));
         }
     }
+}
 
-    /// Charges the next round to the window, and returns its number of `messages` and its bytes. All queues
-    /// of a round send at once, so it is only as large as the link can carry in time.
-    fn admit(&self, messages: &[PlacedMessage], now: Instant) -> (usize, usize) {
+/// Limits the bytes that some [`OrderedSender`]s have in flight. All queues of a round send at once, so the
+/// rounds together are only as large as the link can carry in time.
+#[derive(Debug)]
+pub struct SharedWindow {
+    window: Mutex<SendWindow>,
+    /// A fair queue of the senders that wait for capacity. The first one holds the lock.
+    waiters: AsyncMutex<()>,
+    released: Notify,
+}
+
+impl SharedWindow {
+    /// The window for producers with this `timeout`.
+    #[must_use]
+    pub fn new(timeout: Duration) -> Self {
+        let window = Mutex::new(SendWindow::new(timeout));
+        Self { window, waiters: AsyncMutex::new(()), released: Notify::new() }
+    }
+
+    /// Waits until the first of `messages` fits, and charges as many as fit. Returns their number and their
+    /// bytes. Cancel safe.
+    async fn admit(&self, messages: &[PlacedMessage]) -> (usize, usize) {
+        let _first = self.waiters.lock().await;
+        loop {
+            match self.try_admit(messages, Instant::now()) {
+                (0, _) => self.released.notified().await,
+                admitted => return admitted,
+            }
+        }
+    }
+
+    fn try_admit(&self, messages: &[PlacedMessage], now: Instant) -> (usize, usize) {
         let mut window = self.window.lock();
         let (mut count, mut bytes) = (0, 0);
         for placed in messages {
             let size = u32::try_from(batch::size_bound(&placed.message)).unwrap_or(u32::MAX);
-            if count > 0 && window.admit(size, None, now).is_err() {
+            if window.admit(size, None, now).is_err() {
                 break;
             }
             window.add(size);
             (count, bytes) = (count + 1, bytes + size as usize);
         }
         (count, bytes)
+    }
+
+    /// Ends a round. `took` is its duration, if all its messages were stored.
+    fn release(&self, bytes: usize, took: Option<Duration>) {
+        self.window.lock().remove(bytes, took, Instant::now());
+        self.released.notify_one();
     }
 }
 

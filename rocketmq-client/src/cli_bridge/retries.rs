@@ -90,23 +90,38 @@ async fn is_own(admin: &Admin, topic: &RetryTopic<'_>) -> bool {
     is_used || !(owners.is_empty() || owners.contains(&Owner::Other))
 }
 
+/// The queues that the name servers list for the retry topic `topic`. There are none if it does not exist.
+///
+/// # Errors
+///
+/// Fails if the name servers cannot be queried.
+pub async fn listed_queues(admin: &Admin, topic: &str) -> Result<Vec<MessageQueue>, AdminError> {
+    let masters = masters(admin, topic).await?;
+    let of_broker = |it: Target| (0..it.queues).map(move |id| MessageQueue::new(topic, &*it.name, id));
+    Ok(masters.into_iter().flat_map(of_broker).collect())
+}
+
 /// Runs `work` at the masters of `topic`, of which there are none if it does not exist.
 async fn at_brokers<T, F: Future<Output = Result<T, AdminError>> + Send>(
     admin: &Admin,
     topic: &RetryTopic<'_>,
     work: impl Fn(BrokerCaller) -> F,
 ) -> Result<Vec<BrokerOutcome<T>>, AdminError> {
+    let targets = masters(admin, &topic.name).await?;
+    Ok(admin.fan_out(targets, RequestDeadline::after(admin.timeout), work).await)
+}
+
+async fn masters(admin: &Admin, topic: &str) -> Result<Vec<Target>, AdminError> {
     let is_refusal = |failure: &PeerFailure| matches!(failure.error(), OperationError::Answer { .. });
-    let route = match admin.look_up(&topic.name, RequestDeadline::after(admin.timeout)).await {
+    let route = match admin.look_up(topic, RequestDeadline::after(admin.timeout)).await {
         Err(AdminError::TopicNotFound(_)) => return Ok(Vec::new()),
         // A proxy may refuse a name with a `+`, which only brokers with `enableRetryTopicV2` use.
         Err(AdminError::NameServers(failures))
-            if RetryFlag::of_topic(&topic.name) == RetryFlag::RetryV2 && failures.iter().all(is_refusal) =>
+            if RetryFlag::of_topic(topic) == RetryFlag::RetryV2 && failures.iter().all(is_refusal) =>
         {
             return Ok(Vec::new());
         }
         route => route?,
     };
-    let targets = route.entries.iter().map(Target::from).collect();
-    Ok(admin.fan_out(targets, RequestDeadline::after(admin.timeout), work).await)
+    Ok(route.entries.iter().map(Target::from).collect())
 }

@@ -62,6 +62,8 @@ pub(crate) struct MessageCopy<'a> {
     sys_flag: i32,
     /// The value of [`DEAD_LETTER_REASON`].
     reason: Option<&'a str>,
+    /// Properties that replace those of the message.
+    added: &'a [(&'a str, &'a str)],
 }
 
 /// Where a copy is stored.
@@ -113,12 +115,18 @@ impl<'a> MessageCopy<'a> {
             body,
             sys_flag,
             reason: message.property(DEAD_LETTER_REASON),
+            added: &[],
         })
     }
 
     /// Replaces the reason of an earlier dead letter, if `reason` is given.
     pub(crate) fn with_reason(self, reason: Option<&'a str>) -> Self {
         Self { reason: reason.or(self.reason), ..self }
+    }
+
+    /// Adds `properties`, which replace those of the same names.
+    pub(crate) fn with_properties(self, properties: &'a [(&'a str, &'a str)]) -> Self {
+        Self { added: properties, ..self }
     }
 
     /// Sends the copy to `broker`, which is at `peer`. It is sent again only if it may be too large: first
@@ -228,7 +236,9 @@ impl<'a> MessageCopy<'a> {
         let message = self.message;
         let mut text = String::new();
         let mut push = |name: &str, value: &str| properties::push(&mut text, name, [value]);
-        message.properties().filter(|(name, _)| is_copied(name)).for_each(|(name, value)| push(name, value));
+        let is_kept = |name: &str| is_copied(name) && self.added.iter().all(|(added, _)| *added != name);
+        let kept = message.properties().filter(|(name, _)| is_kept(name));
+        kept.chain(self.added.iter().copied()).for_each(|(name, value)| push(name, value));
         push(UNIQ_KEY, message.message_id());
         // A retry has exactly one of these properties, by which groups that share its topic tell whose it is.
         if matches!(target, CopyTarget::PopRetry { .. }) {
