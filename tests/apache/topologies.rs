@@ -2,6 +2,8 @@
 
 mod absent;
 #[cfg(feature = "slow")]
+mod copied_retries;
+#[cfg(feature = "slow")]
 mod copied_settings;
 mod copies;
 #[cfg(feature = "slow")]

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The command that copies `t` with all brokers named.
-fn move_line(source: &EmbeddedBroker, target: &EmbeddedBroker) -> String {
+pub(crate) fn move_line(source: &EmbeddedBroker, target: &EmbeddedBroker) -> String {
     let names = |cluster: &EmbeddedBroker| Vec::from_iter(cluster.brokers().map(|(name, _)| name)).join(",");
     let (from, to) = (source.namesrv(), target.namesrv());
     format!(
@@ -21,17 +21,17 @@ fn move_line(source: &EmbeddedBroker, target: &EmbeddedBroker) -> String {
     )
 }
 
-async fn one_queue() -> EmbeddedBroker {
+pub(crate) async fn one_queue() -> EmbeddedBroker {
     let builder = EmbeddedBroker::builder().topic("t", 1).delay_levels([Duration::ZERO]);
     builder.start().await.expect("free ports")
 }
 
-async fn queues(cluster: &EmbeddedBroker, topic: &str) -> Vec<MessageQueue> {
+pub(crate) async fn queues(cluster: &EmbeddedBroker, topic: &str) -> Vec<MessageQueue> {
     client(cluster).offsets().timeout(PATIENCE).queues(topic).await.expect("a topic")
 }
 
 /// Stores the given number of messages in each queue.
-async fn fill(cluster: &EmbeddedBroker, topic: &str, counts: &[usize]) {
+pub(crate) async fn fill(cluster: &EmbeddedBroker, topic: &str, counts: &[usize]) {
     let producer = client(cluster).producer("shop").timeout(PATIENCE).build().expect("valid settings");
     for (queue, count) in queues(cluster, topic).await.into_iter().zip(counts) {
         for batch in vec![Message::new(topic, "x"); *count].chunks(1_000) {
@@ -44,7 +44,7 @@ async fn fill(cluster: &EmbeddedBroker, topic: &str, counts: &[usize]) {
 }
 
 /// Commits `offsets` in the first queues.
-async fn commit(cluster: &EmbeddedBroker, group: &str, topic: &str, offsets: &[i64]) {
+pub(crate) async fn commit(cluster: &EmbeddedBroker, group: &str, topic: &str, offsets: &[i64]) {
     let offsets = queues(cluster, topic).await.into_iter().zip(offsets.iter().copied());
     client(cluster)
         .offsets()
@@ -56,7 +56,7 @@ async fn commit(cluster: &EmbeddedBroker, group: &str, topic: &str, offsets: &[i
 }
 
 /// The offset in each queue, or -1.
-async fn committed(cluster: &EmbeddedBroker, group: &str, topic: &str) -> Vec<i64> {
+pub(crate) async fn committed(cluster: &EmbeddedBroker, group: &str, topic: &str) -> Vec<i64> {
     let found =
         client(cluster).offsets().timeout(PATIENCE).committed(group, queues(cluster, topic).await).await;
     found.into_complete().expect("a broker").into_iter().map(|(_, it)| it.unwrap_or(-1)).collect()
@@ -106,7 +106,7 @@ async fn groups_continue_where_they_stood_with_their_settings_and_keep_offsets_t
 
 #[tokio::test]
 #[ignore = "long: tests/run has it"]
-async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
+async fn no_group_moves_if_one_has_members_or_no_offsets() {
     let (source, target) = (one_queue().await, one_queue().await);
     fill(&source, "t", &[1]).await;
     commit(&source, "audit", "t", &[1]).await;
@@ -116,7 +116,6 @@ async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
         assert!(ended.code == Some(code) && ended.err.contains(text), "{options}: {ended:?}");
         assert_eq!(committed(&target, "audit", "t").await, [-1]);
     };
-    refuses("--groups audit --follow", 2, "--follow").await;
     refuses("--groups audit,mover", 2, "cannot be one of --groups").await;
     let unnamed = rmq(&format!("{} --groups audit", line.replace("--to-brokers broker-0", ""))).await;
     assert!(unnamed.code == Some(2) && unnamed.err.contains("--to-brokers"), "{unnamed:?}");
@@ -125,19 +124,17 @@ async fn no_group_moves_if_one_has_members_no_offsets_or_retries() {
     let service = client(&source);
     let member = service.group_consumer("billing").subscribe("t", MessageFilter::All);
     let member = member.start(QueuePosition::Earliest).build().unwrap();
-    let failed = member.receive().await.unwrap();
+    let received = member.receive().await.unwrap();
     refuses("--groups audit,billing", 1, "the source: it has a running member").await;
-    member.pause_all();
-    failed.retry().await.unwrap();
-    source.wait_for_stored("%RETRY%billing", 1, PATIENCE).await.unwrap();
+    refuses("--groups audit,billing --follow", 1, "the source: it has a running member").await;
+    received.ack();
     service.shutdown(PATIENCE).await;
-    refuses("--groups audit,billing", 1, "1 retries of the group still wait").await;
-    assert_eq!(rmq(&format!("{line} --groups billing --abandon-retries")).await.code, Some(0));
+    assert_eq!(rmq(&format!("{line} --groups billing")).await.code, Some(0));
 
     let member =
         client(&target).group_consumer("billing").subscribe("t", MessageFilter::All).build().unwrap();
     member.start().await.unwrap();
-    refuses("--groups audit,billing --abandon-retries", 1, "the target: it has a running member").await;
+    refuses("--groups audit,billing", 1, "the target: it has a running member").await;
 }
 
 #[tokio::test]
@@ -255,4 +252,57 @@ async fn only_an_unused_topic_is_completed_at_the_brokers_that_lack_it() {
     for (topic, count) in [("t", 4), ("used", 2), ("other", 3)] {
         assert_eq!(queues(&target, topic).await.len(), count, "{topic}");
     }
+}
+
+/// A source with two queues of 100 messages, and a target with one queue. The copy's group has started at
+/// `starts`. `billing` is stuck in the first queue, and has consumed the second.
+async fn stuck_queue(starts: &[i64]) -> (EmbeddedBroker, EmbeddedBroker, String) {
+    let source = EmbeddedBroker::builder().topic("t", 2).start().await.expect("free ports");
+    let target = one_queue().await;
+    commit(&source, "mover", "t", starts).await;
+    let line = move_line(&source, &target);
+    // The copies from the stuck queue come first, so those from the other one follow the group's offset.
+    for counts in [[100, 0], [0, 100]] {
+        fill(&source, "t", &counts).await;
+        assert_eq!(rmq(&line).await.code, Some(0));
+    }
+    commit(&source, "billing", "t", &[10, 100]).await;
+    (source, target, format!("{line} --groups billing"))
+}
+
+#[tokio::test]
+async fn repeats_from_one_queue_do_not_hide_a_gap_in_another() {
+    let (_source, target, line) = stuck_queue(&[50, 0]).await;
+    let ended = rmq(&line).await;
+    assert!(
+        ended.code == Some(1) && ended.err.contains("the message at offset 10 of t@broker-0:0"),
+        "{ended:?}"
+    );
+    assert_eq!(committed(&target, "billing", "t").await, [-1]);
+    assert_eq!(rmq(&format!("{line} --abandon-missing")).await.code, Some(0));
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_next_message_is_found_far_behind_the_groups_offset_and_repeats_are_counted() {
+    let (source, target, line) = stuck_queue(&[5, 0]).await;
+    commit(&source, "billing", "t", &[10, 90]).await;
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(0) && ended.out.contains("billing will get 90 messages again"), "{ended:?}");
+    assert_eq!(committed(&target, "billing", "t").await, [5]);
+}
+
+#[tokio::test]
+async fn messages_at_the_target_of_a_new_copy_get_a_warning_and_their_repeats_a_count() {
+    let (source, target) = (one_queue().await, one_queue().await);
+    fill(&target, "t", &[8]).await;
+    fill(&source, "t", &[30]).await;
+    commit(&source, "billing", "t", &[25]).await;
+    let line = move_line(&source, &target);
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(0) && ended.err.contains("already has messages: 8 in t"), "{ended:?}");
+    fill(&source, "t", &[1]).await;
+    let ended = rmq(&format!("{line} --groups billing --output json")).await;
+    assert!(ended.code == Some(0) && !ended.err.contains("already has messages"), "{ended:?}");
+    assert_eq!(ended.out.parse::<Value>().unwrap()["repeats_by_group"]["billing"], 8 + 25);
 }

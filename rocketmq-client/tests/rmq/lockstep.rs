@@ -1,18 +1,20 @@
 //! Counts a command's sequential round trips, however slow the machine is.
 //!
-//! The command connects through a SOCKS5 proxy that holds back all responses. Once the servers have responded
-//! to everything and all threads of the command sleep, the proxy releases the responses. That is one round
-//! trip.
+//! The command connects through a SOCKS5 proxy or a [`Relay`], which holds back all responses. Once the
+//! servers have responded to everything and all threads of the command sleep, the proxy releases the
+//! responses. That is one round trip.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io, mem,
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::select_all;
 use rocketmq_client::cli_bridge::Mutex;
 use rocketmq_transport::{FrameLimits, decode_frame, test_support::serve_socks5};
 use tokio::{
@@ -45,10 +47,41 @@ struct Traffic {
     unwritten: usize,
 }
 
+/// A port that leads to one server, for a client that cannot use SOCKS5.
+pub(crate) struct Relay {
+    listener: TcpListener,
+    /// `None` for the SOCKS5 proxy, whose client names the server.
+    server: Option<String>,
+}
+
+impl Relay {
+    pub(crate) async fn to(server: &str) -> Self {
+        Self { server: Some(server.to_owned()), ..Self::socks5().await }
+    }
+
+    async fn socks5() -> Self {
+        Self { listener: TcpListener::bind("127.0.0.1:0").await.expect("a free port"), server: None }
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.listener.local_addr().expect("it is bound")
+    }
+
+    async fn accept(&self) -> io::Result<(TcpStream, Option<String>)> {
+        Ok((self.listener.accept().await?.0, self.server.clone()))
+    }
+}
+
 /// Runs `rmq` with the words of `line`. The command must not use long polls or one-way requests.
 pub(crate) async fn count(line: &str) -> (ProcessOutput, Cost) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let line = format!("{line} --socks5 {}", listener.local_addr().expect("it is bound"));
+    count_with(line, Vec::new()).await
+}
+
+/// Like [`count`], for a command that also connects to `relays`.
+pub(crate) async fn count_with(line: &str, mut relays: Vec<Relay>) -> (ProcessOutput, Cost) {
+    let socks5 = Relay::socks5().await;
+    let line = format!("{line} --socks5 {}", socks5.address());
+    relays.push(socks5);
     // A full pipe would make the command sleep.
     let folder = tempfile::tempdir().expect("a folder");
     let paths = ["out", "err"].map(|name| folder.path().join(name));
@@ -62,9 +95,9 @@ pub(crate) async fn count(line: &str) -> (ProcessOutput, Cost) {
     let status = loop {
         tokio::select! {
             status = child.wait() => break status.expect("the program ends"),
-            Ok((client, _)) = listener.accept() => {
+            (Ok((client, server)), ..) = select_all(relays.iter().map(|it| Box::pin(it.accept()))) => {
                 calm = 0;
-                connections.spawn(serve(client, Arc::clone(&traffic)));
+                connections.spawn(serve(client, server, Arc::clone(&traffic)));
             }
             () = sleep(Duration::from_millis(1)) => {
                 let mut traffic = traffic.lock();
@@ -96,8 +129,15 @@ impl Traffic {
     }
 }
 
-async fn serve(mut client: TcpStream, traffic: Arc<Mutex<Traffic>>) -> io::Result<()> {
-    let address = serve_socks5(&mut client, None, 0).await?;
+async fn serve(
+    mut client: TcpStream,
+    server: Option<String>,
+    traffic: Arc<Mutex<Traffic>>,
+) -> io::Result<()> {
+    let address = match server {
+        Some(address) => address,
+        None => serve_socks5(&mut client, None, 0).await?,
+    };
     let mut server = TcpStream::connect(&address).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
@@ -113,8 +153,12 @@ async fn serve(mut client: TcpStream, traffic: Arc<Mutex<Traffic>>) -> io::Resul
         }
     };
     let responses = async {
-        while let Ok(response) = read_frame(&mut from_server).await {
-            traffic.lock().held.push((connection.clone(), response));
+        while let Ok(frame) = read_frame(&mut from_server).await {
+            let command = decode_frame(&mut BytesMut::from(&frame[..]), &FrameLimits::default());
+            // A broker also notifies the members of a group when they change. No command waits for that.
+            if command.is_ok_and(|command| command.is_some_and(|command| command.is_response())) {
+                traffic.lock().held.push((connection.clone(), frame));
+            }
         }
     };
     let deliveries = async {

@@ -8,6 +8,10 @@ mod consume_group;
 mod consume_limits;
 mod copy;
 mod copy_groups;
+mod copy_retries;
+#[cfg(target_os = "linux")]
+mod copy_scale;
+mod copy_topics;
 mod doctor;
 mod doctor_proxy;
 mod explain;

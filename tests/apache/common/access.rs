@@ -3,6 +3,8 @@
 mod broker_settings;
 mod group;
 mod manual;
+#[cfg(feature = "slow")]
+mod moving;
 mod pop;
 mod rotation;
 

@@ -140,6 +140,7 @@ fn programs(version: &str) -> impl Iterator<Item = &'static str> {
         "Push",
         "RequestsOfFive",
         "SelectQueues",
+        "Service",
         "Traces",
         "Tracked",
     ];

@@ -1,95 +1,130 @@
 //! `rmq copy`.
 //!
-//! For each topic, it takes a batch from all queues of the `source`, has the `target` store it, and only then
-//! acks it. So the group's offsets never pass a message that the target lacks, and they are all that the next
-//! run needs. Once the copy is complete, `groups` gives other consumer groups their offsets at the target.
+//! A run first fixes where each queue `start`s and ends. The topics then take `turns`. In its turn, a topic
+//! takes a batch from all queues of the `source`, has the `target` store it, and only then acks it. So the
+//! group's offsets never pass a message that the target lacks, and they are all that the next run needs. Once
+//! the copy is complete, `groups` moves other consumer groups to the target, with their `retries`.
 
 pub(super) mod args;
 mod checks;
 mod cluster;
 mod create;
+mod ends;
+mod gaps;
 mod groups;
+mod listings;
 mod members;
 mod origin;
 mod outage;
+mod plan;
+mod progress;
 mod readers;
 mod report;
+mod retries;
+mod selection;
 mod source;
+mod start;
 mod target;
 mod translation;
+mod turns;
 
 use std::{pin::pin, process::ExitCode, time::Duration};
 
-use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
-use indicatif::ProgressBar;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use rocketmq_client::ClientBuilder;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use self::{
     args::CopyArgs,
-    cluster::{Cluster, MAX_CONCURRENT, Side, TopicPair},
+    cluster::{Cluster, MAX_OFFSET_REQUESTS, MAX_READERS, Side, TopicPair},
+    groups::Moved,
+    members::Members,
     report::Report,
-    source::Source,
-    target::Target,
+    turns::{Copies, Turns},
 };
 use crate::{
     connect,
     error::CommandError,
-    output::{log::StderrLog, progress},
+    input::time::OffsetPoint,
+    output::{self, log::StderrLog, stderr},
     signals,
 };
 
 pub(crate) async fn run(args: CopyArgs, log: StderrLog) -> Result<ExitCode, CommandError> {
     let began = Instant::now();
     let name = members::instance_name(args.client.connect.access.instance_name.as_deref());
-    let client = connect::build(connect::builder(&args.client.connect)?.instance_name(name))?;
-    let target_client = connect::target::client(&args.target)?.unwrap_or_else(|| client.clone());
-    let from = Cluster::new(Side::Source, &client, &args);
-    let to = Cluster::new(Side::Target, &target_client, &args);
+    let adjust = |builder: ClientBuilder| builder.max_reads_per_broker(MAX_OFFSET_REQUESTS);
+    let client = connect::build(adjust(connect::builder(&args.client.connect)?.instance_name(name)))?;
+    let target_client = connect::target::client(&args.target, adjust)?.unwrap_or_else(|| client.clone());
+    checks::arguments(&client, &args)?;
+    let names = selection::at_start(&client, &args).await?;
+    let from = Cluster::new(Side::Source, &client, &args, names.clone());
+    let to = Cluster::new(Side::Target, &target_client, &args, names);
     let topics = find_topics(&from, &to, &args).await?;
-    let ended = copy_and_move(&from, &topics, &args, log, began).await;
+    let ended = copy_and_move(&topics, &args, log, began).await;
     // Also after a failure: brokers would go on listing a copy that ends during a heartbeat.
     tokio::join!(client.shutdown(SHUTDOWN_TIMEOUT), target_client.shutdown(SHUTDOWN_TIMEOUT));
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-/// Copies `topics`, moves the groups, and prints the report.
+/// Copies `topics`, moves the groups, and prints the report. There is at least one topic.
 async fn copy_and_move<'a>(
-    from: &Cluster<'_>,
     topics: &'a [TopicPair<'a>],
     args: &'a CopyArgs,
     log: StderrLog,
     began: Instant,
 ) -> Result<(), CommandError> {
-    let (mut sources, mut targets) = start(topics, args).await?;
+    let (from, to) = (topics[0].from.cluster, topics[0].to.cluster);
+    let window = turns::window(args);
+    // The targets come first, so that they fix their queues while the routes are known to be complete.
+    let targets = turns::targets(topics, args, &window).await?;
+    let members = Members::new(from, topics.iter().map(|topic| &topic.from));
+    members.until_alone(&args.group).await?;
+    let followed = if args.follow { groups::followed_retries(topics, args).await? } else { None };
+    let mut copies = Copies::start(topics, targets, args, args.from).await?;
+    let _listed = members.stay_listed(&args.group)?;
     let interrupt = signals::interrupts()?;
-    let bar = progress::bar(sources.iter().map(|source| source.expected).sum(), log);
+    let bar = output::progress::bar((!args.follow).then(|| copies.backlog_size()), log);
+    let turns = Turns::new(args, topics.len(), window, interrupt.child_token(), bar);
+    let mut moved = Moved::default();
     let copied = {
-        let stop = interrupt.child_token();
-        let mut copying = pin!(copy_all(&mut sources, &mut targets, &stop, &bar));
+        let follow_retries = async {
+            let Some(retries) = &followed else { return Ok(()) };
+            retries.follow(&turns.stop, &turns.bar, &mut moved.retries).await
+        };
+        let mut copying = pin!(async {
+            let (first, added, retries) =
+                tokio::join!(copies.run(&turns), copy_added_topics(from, to, &turns), follow_retries);
+            first.and(added).and(retries)
+        });
         tokio::select! {
             copied = &mut copying => copied,
-            error = members::until_one_joins(from, &args.group) => {
-                stop.cancel();
+            error = members.until_one_joins(&args.group) => {
+                turns.stop.cancel();
                 copying.await.and(Err(error))
             }
         }
     };
-    bar.finish_and_clear();
-    let _listed = members::stay_listed(from, &args.group)?;
-    let committed = join_all(sources.iter().map(Source::finish)).await.into_iter().collect();
+    let totals = turns.finish();
     let interrupted = || CommandError::failed("interrupted; the same command continues the copy");
-    let mut ended = match copied.and(committed) {
+    let mut ended = match copied {
         Ok(()) if interrupt.is_cancelled() && !args.follow => Err(interrupted()),
-        Ok(()) => checks::no_retries_wait(from, &args.group, &from.topics).await,
+        Ok(()) => checks::no_retries_wait(from, &args.group).await,
         failed => failed,
     };
-    let mut offsets = Vec::new();
-    if ended.is_ok() && !args.groups.is_empty() {
-        let moving = groups::move_all(topics, &targets, args, log, &mut offsets);
+    let moves_groups = !args.groups.is_empty() && !args.follow;
+    if ended.is_ok() && moves_groups {
+        let moving = groups::move_all(topics, copies.topics(), args, log, &mut moved);
         ended = interrupt.run_until_cancelled(moving).await.unwrap_or_else(|| Err(interrupted()));
     }
-    let printed = Report::new(&sources, &targets, offsets, began.elapsed()).print(args.output);
+    let printed = Report::new(totals, moved, began.elapsed()).print(args.output);
+    if ended.is_ok() && moves_groups {
+        stderr::print(&format!(
+            "note: retries that are not due yet, messages that POP still holds, delayed messages and late \
+             sends are still at the source. Run this command until the source is switched off:\n{} --follow",
+            args::command_line()
+        ));
+    }
     ended.and(printed)
 }
 
@@ -99,7 +134,6 @@ async fn find_topics<'a>(
     to: &'a Cluster<'a>,
     args: &CopyArgs,
 ) -> Result<Vec<TopicPair<'a>>, CommandError> {
-    checks::arguments(from, args)?;
     let originals = from.find_topics().await?;
     if args.create {
         create::missing(&originals, from, to, args).await?;
@@ -107,49 +141,40 @@ async fn find_topics<'a>(
     let pairs = originals.into_iter().zip(to.find_topics().await?);
     let topics = Vec::from_iter(pairs.map(|(from, to)| TopicPair { from, to }));
     cluster::suggest_brokers(&topics);
-    for topic in &topics {
-        checks::before_start(topic).await?;
-    }
+    stream::iter(&topics).map(checks::before_start).buffered(MAX_READERS).try_collect::<()>().await?;
     Ok(topics)
 }
 
-async fn start<'a>(
-    topics: &'a [TopicPair<'a>],
-    args: &'a CopyArgs,
-) -> Result<(Vec<Source<'a>>, Vec<Target<'a>>), CommandError> {
-    // The targets come first, so that they fix their queues while the routes are known to be complete.
-    let mut targets = Vec::new();
-    for topic in topics {
-        targets.push(Target::start(topic, args).await?);
-    }
-    members::until_alone(topics[0].from.cluster, &args.group).await?;
-    let sources = stream::iter(topics).map(|topic| Source::start(&topic.from, args));
-    Ok((sources.buffered(MAX_CONCURRENT).try_collect().await?, targets))
-}
-
-/// Copies the topics side by side. A failure of one cancels `stop`, and so ends the others.
-async fn copy_all(
-    sources: &mut [Source<'_>],
-    targets: &mut [Target<'_>],
-    stop: &CancellationToken,
-    bar: &ProgressBar,
+/// Copies the topics that `--all-topics` finds while the copy follows. A failure stops all turns.
+async fn copy_added_topics(
+    from: &Cluster<'_>,
+    to: &Cluster<'_>,
+    turns: &Turns<'_>,
 ) -> Result<(), CommandError> {
-    let copies = sources.iter_mut().zip(targets).map(|(source, target)| async move {
-        copy(source, target, stop, bar).await.inspect_err(|_| stop.cancel())
-    });
-    join_all(copies).await.into_iter().collect()
-}
-
-async fn copy(
-    source: &mut Source<'_>,
-    target: &mut Target<'_>,
-    stop: &CancellationToken,
-    bar: &ProgressBar,
-) -> Result<(), CommandError> {
-    while let Some(batch) = stop.run_until_cancelled(source.next(bar)).await.unwrap_or(Ok(None))? {
-        target.store(batch, stop, bar).await?;
+    let args = turns.args;
+    if !(args.all_topics && args.follow) {
+        return Ok(());
     }
-    Ok(())
+    let copy = async |names: Vec<String>| {
+        turns.bar.suspend(|| stderr::print(&format!("found new topics: {}", names.join(", "))));
+        let from = Cluster::new(Side::Source, from.client, args, names.clone());
+        let to = Cluster::new(Side::Target, to.client, args, names);
+        let Some(topics) = turns.stop.run_until_cancelled(find_topics(&from, &to, args)).await else {
+            return Ok(());
+        };
+        let topics = topics?;
+        let start = async {
+            let targets = turns::targets(&topics, args, &turns.window).await?;
+            // All messages of a new topic are newer than the run, whatever --from says.
+            Copies::start(&topics, targets, args, OffsetPoint::Earliest).await
+        };
+        let Some(copies) = turns.stop.run_until_cancelled(start).await else { return Ok(()) };
+        copies?.run(turns).await
+    };
+    let added = selection::additions(from, args).take_until(turns.stop.cancelled());
+    let results = added.map(copy).buffer_unordered(usize::MAX);
+    let results = results.map(|result| result.inspect_err(|_| turns.stop.cancel()));
+    results.collect::<Vec<_>>().await.into_iter().collect()
 }
 
 /// Nothing is in flight by then, so a shutdown only has to notify the brokers.

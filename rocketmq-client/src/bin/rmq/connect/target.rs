@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use rocketmq_client::Client;
+use rocketmq_client::{Client, ClientBuilder};
 use rocketmq_transport::ErrorChain;
 
 use super::{
@@ -31,8 +31,11 @@ pub(crate) struct TargetArgs {
     to_config_section: Option<String>,
 }
 
-/// A client with these arguments. `None` if they name no cluster.
-pub(crate) fn client(args: &TargetArgs) -> Result<Option<Client>, CommandError> {
+/// A client with these arguments, and with the settings that `adjust` adds. `None` if they name no cluster.
+pub(crate) fn client(
+    args: &TargetArgs,
+    adjust: impl FnOnce(ClientBuilder) -> ClientBuilder,
+) -> Result<Option<Client>, CommandError> {
     if args.to_namesrv.is_empty() && args.to_config.is_none() {
         return Ok(None);
     }
@@ -49,5 +52,5 @@ pub(crate) fn client(args: &TargetArgs) -> Result<Option<Client>, CommandError> 
         return Err(CommandError::usage("--to-config names no name servers, so pass --to-namesrv"));
     }
     let invalid = |error| CommandError::usage(format_args!("the target: {}", ErrorChain::new(&error)));
-    builder.build().map(Some).map_err(invalid)
+    adjust(builder).build().map(Some).map_err(invalid)
 }

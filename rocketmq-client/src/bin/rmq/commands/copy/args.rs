@@ -1,6 +1,6 @@
 //! The arguments of `rmq copy`.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, env, time::Duration};
 
 use clap::{ArgGroup, Args};
 use rocketmq_client::QueueSelector;
@@ -15,8 +15,18 @@ use crate::{
 #[command(group = ArgGroup::new("target").multiple(true).required(true))]
 pub(crate) struct CopyArgs {
     /// The topic to copy; may be repeated
-    #[arg(short, long, value_name = "NAME", required = true)]
-    topic: Vec<String>,
+    #[arg(short, long, value_name = "NAME", required_unless_present = "all_topics", value_parser = name)]
+    pub(super) topic: Vec<String>,
+
+    /// Copies all ordinary and dead-letter topics. They are listed once the --brokers are up, and with
+    /// --follow also while the copy runs
+    #[arg(long, conflicts_with_all = ["topic", "to_topic"])]
+    pub(super) all_topics: bool,
+
+    /// The topics that --all-topics leaves out, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name)]
+    #[arg(requires = "all_topics", conflicts_with = "topic")]
+    pub(super) except: Vec<String>,
 
     /// The consumer group that records the progress at the source. It must have no running members
     ///
@@ -35,11 +45,11 @@ pub(crate) struct CopyArgs {
 
     /// The source's brokers, separated by commas. The run waits until all are up, for --max-outage. Without
     /// this, it misses the messages of a broker that is down at its start
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name)]
     pub(super) brokers: Vec<String>,
 
     /// The target's brokers, as for --brokers. Without this, a broker that is down moves keys to other queues
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name)]
     pub(super) to_brokers: Vec<String>,
 
     /// Creates what is missing, and changes nothing that exists: the topics at --to-brokers [default: all]
@@ -55,15 +65,19 @@ pub(crate) struct CopyArgs {
     /// provably a copy of one that it has consumed. Its offsets at the source stay as they are. So does an
     /// offset that the target already has; if that differs, the exit code is 1.
     ///
-    /// No offset is set if a group has members at either side, has no offsets in the topics, has retries that
-    /// wait, or has a shorter backlog at the target than at the source. That check compares only counts, so
-    /// repeats and other messages can hide a gap. Both sides must let the group TOOLS_CONSUMER read the
+    /// The group's retries for the copied topics move with it, and keep their attempts. A retry can be read
+    /// only once it is due, so run the same command with --follow afterwards. That run copies the topics and
+    /// the retries of the groups, and sets no offsets.
+    ///
+    /// No offset is set if a group has members at either side, has no offsets in the topics, or has a retry
+    /// that cannot be copied. Nor is one set if the target has a shorter backlog than the source, or lacks
+    /// the group's next message of a source queue. Both sides must let the group TOOLS_CONSUMER read the
     /// topics.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
-    #[arg(requires_all = ["brokers", "to_brokers"], conflicts_with = "follow")]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = name)]
+    #[arg(requires_all = ["brokers", "to_brokers"])]
     pub(super) groups: Vec<String>,
 
-    /// Moves the --groups even if their retries still wait. Those messages stay behind at the source
+    /// Moves the --groups even if some of their retries cannot be copied. Those stay behind at the source
     #[arg(long, requires = "groups")]
     pub(super) abandon_retries: bool,
 
@@ -78,6 +92,9 @@ pub(crate) struct CopyArgs {
     pub(super) from: OffsetPoint,
 
     /// Also copies new messages, until Ctrl-C. By default, the copy ends where the queues ended at its start
+    ///
+    /// With --all-topics or more than four topics, the copy looks for new messages once a second, or at 500
+    /// queues a second if that takes longer.
     #[arg(long)]
     pub(super) follow: bool,
 
@@ -99,8 +116,30 @@ pub(crate) struct CopyArgs {
 }
 
 impl CopyArgs {
-    /// The topics to copy, each once. There is at least one.
-    pub(super) fn topics(&self) -> Vec<String> {
-        BTreeSet::from_iter(&self.topic).into_iter().cloned().collect()
+    /// The groups to move, each once.
+    pub(super) fn groups(&self) -> Vec<&str> {
+        BTreeSet::from_iter(self.groups.iter().map(String::as_str)).into_iter().collect()
+    }
+}
+
+/// The command of this process, for a POSIX shell. No argument of `rmq` can contain a password.
+pub(super) fn command_line() -> String {
+    let quoted = |word: String| {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/=%+@".contains(it);
+        if !word.is_empty() && word.chars().all(is_plain) {
+            word
+        } else {
+            format!("'{}'", word.replace('\'', r"'\''"))
+        }
+    };
+    let words = env::args_os().skip(1).map(|word| quoted(word.to_string_lossy().into_owned()));
+    format!("rmq {}", Vec::from_iter(words).join(" "))
+}
+
+/// A name without the white space around it.
+fn name(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("a name must not be empty"),
+        name => Ok(name.to_owned()),
     }
 }

@@ -1,24 +1,25 @@
 //! What must hold before a copy starts, and before it counts as complete.
 
-use std::error::Error;
-
+use futures_util::{StreamExt as _, stream};
 use rocketmq_client::{
-    AdminError, MessageQueue, Offsets, TopicBroker,
+    AdminError, Client, MessageQueue, TopicBroker,
     cli_bridge::{
         copies::{is_group, qualified},
         retries,
+        retry_queue::RetryUser,
     },
 };
 use rocketmq_transport::Excerpt;
 
 use super::{
     args::CopyArgs,
-    cluster::{Cluster, Topic, TopicPair},
+    cluster::{Cluster, MAX_LISTINGS, Topic, TopicPair},
+    listings::ListedTopics,
 };
 use crate::error::CommandError;
 
-pub(super) fn arguments(from: &Cluster<'_>, args: &CopyArgs) -> Result<(), CommandError> {
-    if !args.groups.iter().chain([&args.group]).all(|group| is_group(from.client, group)) {
+pub(super) fn arguments(source: &Client, args: &CopyArgs) -> Result<(), CommandError> {
+    if !args.groups.iter().chain([&args.group]).all(|group| is_group(source, group)) {
         return Err(AdminError::InvalidGroup.into());
     }
     if args.groups.contains(&args.group) {
@@ -26,7 +27,7 @@ pub(super) fn arguments(from: &Cluster<'_>, args: &CopyArgs) -> Result<(), Comma
             "--group records the copy's progress, so it cannot be one of --groups",
         ));
     }
-    if args.to_topic.is_some() && from.topics.len() > 1 {
+    if args.to_topic.is_some() && args.topic.iter().any(|topic| *topic != args.topic[0]) {
         return Err(CommandError::usage("--to-topic needs a single --topic"));
     }
     Ok(())
@@ -78,16 +79,21 @@ async fn has_same_message(from: &Topic<'_>, to: &Topic<'_>, broker: &TopicBroker
     original.is_some() && original == other
 }
 
-/// Fails if `group` has retries that it has not consumed. Its offsets in the topic have passed those
-/// messages, so they were not copied.
-pub(super) async fn no_retries_wait(
-    from: &Cluster<'_>,
-    group: &str,
-    topics: &[String],
-) -> Result<(), CommandError> {
+/// Fails if `group`, which records the copy's progress, has retries that it has not consumed. Its offsets in
+/// the topics have passed those messages, so they were not copied.
+pub(super) async fn no_retries_wait(from: &Cluster<'_>, group: &str) -> Result<(), CommandError> {
+    let listed = ListedTopics::read(from).await;
+    let has_pop_retries = |topic: &&String| {
+        let user = RetryUser { group, pop_topic: Some(topic) };
+        user.topics(&from.admin).iter().any(|name| listed.may_include(name))
+    };
+    // Each count also covers the retry topic of the group's members, so one is always needed.
+    let topics = from.topics.iter().take(1).chain(from.topics.iter().skip(1).filter(has_pop_retries));
+    let counts = stream::iter(topics).map(|topic| retries::waiting(from.client, group, topic, from.timeout));
+    let mut counts = counts.buffered(MAX_LISTINGS);
     let is_copied = |retries: &str| from.topics.iter().any(|topic| qualified(from.client, topic) == retries);
-    for topic in topics {
-        let waiting = retries::waiting(from.client, group, topic, from.timeout).await.map_err(|error| {
+    while let Some(waiting) = counts.next().await {
+        let waiting = waiting.map_err(|error| {
             CommandError::failed(format_args!("the group's retries cannot be counted: {error}"))
         })?;
         if let Some((retries, count)) = waiting.iter().find(|(retries, _)| !is_copied(retries)) {
@@ -101,25 +107,11 @@ pub(super) async fn no_retries_wait(
     Ok(())
 }
 
-/// The number of offsets before `ends` that `group` has not passed. Fails if its offset is past an end, and
-/// so says nothing about the messages that the queue has now.
-pub(super) async fn unread(
-    offsets: &Offsets,
-    group: &str,
-    ends: &[(MessageQueue, i64)],
-) -> Result<i64, Box<dyn Error>> {
-    let ends = Vec::from_iter(ends.iter().filter(|(_, end)| *end > 0));
-    let queues = || Vec::from_iter(ends.iter().map(|(queue, _)| queue.clone()));
-    let (firsts, committed) = tokio::join!(offsets.earliest(queues()), offsets.committed(group, queues()));
-    let committed = committed.into_complete()?;
-    if let Some((_, (queue, _))) = committed.iter().zip(&ends).find(|((_, it), (_, end))| *it > Some(*end)) {
-        return Err(format!(
-            "the group's offset is past the end of {queue}, which was recreated or has lost messages; use \
-             another group, or reset this one with `rmq group reset`"
-        )
-        .into());
-    }
-    let starts = firsts.into_complete()?.into_iter().zip(committed);
-    let starts = starts.map(|((_, first), (_, committed))| first.max(committed.unwrap_or(0)));
-    Ok(starts.zip(ends).map(|(start, (_, end))| (end - start).max(0)).sum())
+/// The error for a `group` whose offset says nothing about the messages that `queue` has now.
+pub(super) fn past_the_end(from: &Cluster<'_>, group: &str, queue: &MessageQueue) -> CommandError {
+    from.failed(format_args!(
+        "the offset of {group} is past the end of {}, which was recreated or has lost messages; use another \
+         group, or reset this one with `rmq group reset`",
+        Excerpt::text(queue)
+    ))
 }

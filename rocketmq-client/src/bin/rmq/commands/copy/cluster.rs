@@ -8,13 +8,17 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
     mem,
+    num::NonZeroUsize,
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rocketmq_client::{
-    Admin, AdminError, Client, Listing, MessageQueue, Offsets, TopicBroker,
-    cli_bridge::copies::{qualified, refresh_route},
+    Admin, AdminError, Client, Listing, MessageQueue, OffsetError, OffsetResults, Offsets, TopicBroker,
+    cli_bridge::{
+        copies::{qualified, refresh_route},
+        stepwise,
+    },
 };
 use rocketmq_transport::Excerpt;
 
@@ -45,6 +49,7 @@ pub(super) struct Cluster<'a> {
     side: Side,
     pub(super) client: &'a Client,
     pub(super) admin: Admin,
+    /// Its timeout restarts with each response, so one call can cover all queues of the cluster.
     pub(super) offsets: Offsets,
     /// The names of the copied topics at this side.
     pub(super) topics: Vec<String>,
@@ -74,15 +79,15 @@ pub(super) struct TopicPair<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    pub(super) fn new(side: Side, client: &'a Client, args: &'a CopyArgs) -> Self {
+    /// `topics` have their names at the source.
+    pub(super) fn new(side: Side, client: &'a Client, args: &'a CopyArgs, topics: Vec<String>) -> Self {
         let (topics, expected) = match side {
-            Side::Source => (args.topics(), &args.brokers),
-            Side::Target => {
-                (args.to_topic.clone().map_or_else(|| args.topics(), |it| vec![it]), &args.to_brokers)
-            }
+            Side::Source => (topics, &args.brokers),
+            Side::Target => (args.to_topic.clone().map_or(topics, |it| vec![it]), &args.to_brokers),
         };
         let timeout = args.client.timeout();
-        let (admin, offsets) = (client.admin().timeout(timeout), client.offsets().timeout(timeout));
+        let admin = client.admin().timeout(timeout);
+        let offsets = stepwise(client.offsets().timeout(timeout));
         Self { side, client, admin, offsets, topics, expected, timeout, max_outage: args.max_outage }
     }
 
@@ -92,6 +97,24 @@ impl<'a> Cluster<'a> {
 
     pub(super) const fn outage(&self) -> Outage {
         Outage::new(self.side.name(), self.max_outage)
+    }
+
+    /// The results of `call` for all its queues. Waits for an expected broker that has failed but is still
+    /// listed, so the call must be safe to repeat.
+    pub(super) async fn complete<T>(
+        &self,
+        call: impl AsyncFn(&Offsets) -> OffsetResults<T>,
+    ) -> Result<BTreeMap<MessageQueue, T>, CommandError> {
+        let mut outage = self.outage();
+        loop {
+            let results = call(&self.offsets).await;
+            let is_permanent = results.iter().any(|(_, it)| it.is_err_and(OffsetError::is_permanent));
+            match results.into_complete() {
+                Ok(results) => return Ok(results.into_iter().collect()),
+                Err(error) if is_permanent || self.expected.is_empty() => return Err(self.failed(error)),
+                Err(error) => outage.pause(error).await?,
+            }
+        }
     }
 
     /// Waits for the expected brokers, and returns the topics in their order. Fails if one does not exist, or
@@ -109,9 +132,11 @@ impl<'a> Cluster<'a> {
             if let Some(broker) = brokers.iter().find(|broker| broker.master.is_none()) {
                 return Err(self.failed(format_args!("broker {} has no master", Excerpt::name(&broker.name))));
             }
-            topics.push(Topic { cluster: self, name, queues: self.queues(name, &brokers).await?, brokers });
+            topics.push(async move {
+                Ok(Topic { cluster: self, name, queues: self.queues(name, &brokers).await?, brokers })
+            });
         }
-        Ok(topics)
+        stream::iter(topics).buffered(MAX_LOOKUPS).try_collect().await
     }
 
     /// The routes at a time when all expected brokers are up.
@@ -138,7 +163,7 @@ impl<'a> Cluster<'a> {
         let look_up = |name| async move { (name, self.admin.route_listing(name).await) };
         let lookups = stream::iter(self.topics.iter().map(String::as_str)).map(look_up);
         let mut routes = Routes::new();
-        for (name, route) in lookups.buffered(MAX_CONCURRENT).collect::<Vec<_>>().await {
+        for (name, route) in lookups.buffered(MAX_LOOKUPS).collect::<Vec<_>>().await {
             match route {
                 Ok(route) => drop(routes.insert(name, route)),
                 Err(AdminError::TopicNotFound(_)) => {}
@@ -209,6 +234,11 @@ impl Topic<'_> {
         MessageQueue::new(qualified(self.cluster.client, self.name), broker, queue.id())
     }
 
+    /// Queue 0 at each broker. It stands for the broker in requests that are not about one queue.
+    pub(super) fn first_queues(&self) -> impl Iterator<Item = MessageQueue> {
+        self.brokers.iter().map(|broker| MessageQueue::new(self.name, &*broker.name, 0))
+    }
+
     /// The number of queues for sending, whatever the permissions.
     pub(super) fn write_queues(&self) -> u32 {
         self.brokers.iter().map(write_queues).fold(0, u32::saturating_add)
@@ -240,6 +270,15 @@ impl Topic<'_> {
     }
 }
 
+/// For each broker of `topics`, a queue that stands for it. Sorted by the broker's name.
+pub(super) fn queue_of_each_broker<'t>(topics: impl IntoIterator<Item = &'t Topic<'t>>) -> Vec<MessageQueue> {
+    let mut queues = BTreeMap::new();
+    for queue in topics.into_iter().flat_map(Topic::first_queues) {
+        queues.entry(queue.broker().to_owned()).or_insert(queue);
+    }
+    queues.into_values().collect()
+}
+
 /// Prints the options that name the brokers of `topics`, unless the operator has named them all.
 pub(super) fn suggest_brokers(topics: &[TopicPair<'_>]) {
     let mut is_named = true;
@@ -269,5 +308,11 @@ fn write_queues(broker: &TopicBroker) -> u32 {
     broker.static_queues.as_ref().map_or(broker.write_queues, |ids| ids.len().try_into().unwrap_or(u32::MAX))
 }
 
-/// How many topics are looked up or started at the same time.
-pub(super) const MAX_CONCURRENT: usize = 8;
+/// The most plain offset requests in flight at a broker, which answers them from memory.
+pub(super) const MAX_OFFSET_REQUESTS: NonZeroUsize = NonZeroUsize::new(64).expect("not zero");
+/// The most listings in flight at a broker. Each takes one of its 16 admin threads, which also serve locks.
+pub(super) const MAX_LISTINGS: usize = 4;
+/// The most topics or queues in which messages are looked at concurrently.
+pub(super) const MAX_READERS: usize = 16;
+/// The most routes that are looked up concurrently.
+pub(super) const MAX_LOOKUPS: usize = 32;

@@ -1,260 +1,176 @@
-//! `--groups`: gives stopped consumer groups their offsets at the target. It only reads at the source.
+//! `--groups`: moves stopped consumer groups to the target. It changes none of their offsets at the source.
+//!
+//! The services are down meanwhile, so each step covers all topics at once. No offset is set at the target
+//! before all groups have passed all checks.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use indicatif::ProgressBar;
-use rocketmq_client::MessageQueue;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use rocketmq_client::{
+    MessageQueue,
+    cli_bridge::{copies::qualified, moves},
+};
 use rocketmq_transport::Excerpt;
-use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
 
 use super::{
     args::CopyArgs,
-    checks::{no_retries_wait, unread},
-    cluster::{Side, Topic, TopicPair},
-    members,
-    readers::{self, TargetReader},
-    target::Target,
-    translation::{Committed, translate},
+    cluster::{Cluster, MAX_LISTINGS, MAX_READERS, TopicPair},
+    members::Members,
+    plan::{GroupOffset, Plan, Planner},
+    progress::{self, Lags, Reader},
+    retries::Retries,
+    turns::TopicCopy,
 };
 use crate::{
     error::CommandError,
-    output::{log::StderrLog, progress, stderr},
+    output::{self, log::StderrLog, stderr},
 };
 
-/// A group's offset in a queue of the target.
-#[derive(Serialize)]
-pub(super) struct GroupOffset {
-    pub(super) group: String,
-    pub(super) topic: String,
-    pub(super) broker: String,
-    pub(super) queue_id: u32,
-    /// The translated offset.
-    pub(super) offset: i64,
-    /// The messages from `offset` to the end of the queue.
-    pub(super) waiting: i64,
-    /// The offset that the target already had, and still has. `None` if `offset` was set.
-    pub(super) existing: Option<i64>,
+/// What a run has done for the groups, also if it has failed.
+#[derive(Default)]
+pub(super) struct Moved {
+    /// The offsets that the target has confirmed or already had.
+    pub(super) offsets: Vec<GroupOffset>,
+    /// By group, how many more messages wait at the target than at the source.
+    pub(super) repeats: BTreeMap<String, i64>,
+    /// The number of retries that were copied.
+    pub(super) retries: u64,
 }
 
-/// A group that reads a topic of the source, and how far it has come.
-struct Reader<'a> {
-    group: &'a str,
-    committed: Committed,
-    /// The messages that it has not consumed, and that the copy has passed.
-    waiting: i64,
-}
-
-/// Moves the groups, and adds each offset to `done` that the target has confirmed or already had. `targets`
-/// have the order of `topics`.
+/// Moves the groups. `copies` have the order of `topics`.
 pub(super) async fn move_all(
     topics: &[TopicPair<'_>],
-    targets: &[Target<'_>],
+    copies: &[TopicCopy<'_>],
     args: &CopyArgs,
     log: StderrLog,
-    done: &mut Vec<GroupOffset>,
+    moved: &mut Moved,
 ) -> Result<(), CommandError> {
-    let mut readers = Vec::from_iter(topics.iter().map(|_| Vec::new()));
-    for group in BTreeSet::from_iter(&args.groups) {
-        let read = read_group(topics, group, args).await.map_err(|error| match error {
-            CommandError::Failed(reason) => {
-                CommandError::failed(format_args!("no group was moved, because of {group}: {reason}"))
-            }
-            error => error,
-        })?;
-        readers.iter_mut().zip(read).for_each(|(of_topic, reader)| of_topic.extend(reader));
+    let (from, to) = (topics[0].from.cluster, topics[0].to.cluster);
+    let groups = args.groups();
+    progress::all_are_stopped(&Members::new(from, topics.iter().map(|it| &it.from)), &groups).await?;
+    progress::all_are_stopped(&Members::new(to, topics.iter().map(|it| &it.to)), &groups).await?;
+    let names = progress::readers(topics, &groups).await?;
+    let lags = Lags::read(from, &groups).await;
+    let retries = Retries::new(topics, &names, args);
+    lags.warn_of_uncopied(from, |name| {
+        retries.include(name) || from.topics.iter().any(|topic| qualified(from.client, topic) == name)
+    });
+    let readers = progress::read(topics, copies, &names, &args.group).await?;
+    let plans = plan_all(topics, copies, &readers, args, log).await?;
+    let retry_offsets = retries.copy_all(lags.queues(), &mut moved.retries).await?;
+
+    let mut by_group = BTreeMap::<_, Vec<_>>::new();
+    for Plan { group, offsets, repeats } in plans {
+        by_group.entry(group).or_default().extend(offsets);
+        *moved.repeats.entry(group.to_owned()).or_default() += repeats;
     }
-    stderr::print(
-        "note: retries that are not due yet, and messages that POP still holds, cannot be seen. They stay at \
-         the source",
-    );
-    let mut plans = Vec::new();
-    for ((topic, target), readers) in
-        topics.iter().zip(targets).zip(&readers).filter(|(_, it)| !it.is_empty())
-    {
-        plans.push((topic, ends(&topic.to, target).await?, readers));
+    for (group, offsets) in by_group {
+        commit(to, group, offsets, &mut moved.offsets).await?;
     }
-    let total = plans.iter().flat_map(|(_, ends, _)| ends).map(|(_, end)| end.unsigned_abs()).sum();
-    let bar = progress::bar(Some(total), log);
-    let translating = async {
-        let mut translated = Vec::new();
-        for (topic, ends, readers) in &plans {
-            let offsets = translate_topic(topic, ends, readers, &bar).await?;
-            translated
-                .extend(readers.iter().zip(offsets).map(|(reader, offsets)| (topic, ends, reader, offsets)));
-        }
-        Ok::<_, CommandError>(translated)
-    };
-    let translated = translating.await;
-    bar.finish_and_clear();
-    let translated = translated?;
-    if !args.abandon_missing {
-        for (topic, ends, reader, offsets) in &translated {
-            has_backlog(topic.from.name, reader, ends, offsets)?;
-        }
-    }
-    for (topic, ends, reader, offsets) in &translated {
-        commit(&topic.to, reader.group, ends, offsets, done).await?;
-    }
-    none_differs(done)
+    retry_offsets.commit(&mut moved.offsets).await?;
+    none_differs(&moved.offsets)
 }
 
-/// Checks that `group` can be moved. Returns its progress in each of `topics`, or `None` if it does not read
-/// that one.
-async fn read_group<'a>(
-    topics: &[TopicPair<'_>],
-    group: &'a str,
-    args: &CopyArgs,
-) -> Result<Vec<Option<Reader<'a>>>, CommandError> {
-    let (source, target) = (topics[0].from.cluster, topics[0].to.cluster);
-    for cluster in [source, target] {
-        if let Some(member) = members::list(cluster, group).await.first() {
-            return Err(cluster.failed(format_args!("it has a running member, {}", Excerpt::name(member))));
-        }
-    }
-    let mut readers = Vec::new();
-    let mut names = Vec::new();
-    for TopicPair { from, .. } in topics {
-        let reader = read_topic(from, group, &args.group).await?;
-        names.extend(reader.is_some().then(|| from.name.to_owned()));
-        readers.push(reader);
-    }
-    if names.is_empty() {
-        return Err(source.failed("it has offsets in none of the topics"));
-    }
-    if !args.abandon_retries {
-        no_retries_wait(source, group, &names).await.map_err(|error| match error {
-            CommandError::Failed(reason) => {
-                CommandError::Failed(reason + "; --abandon-retries leaves them behind")
-            }
-            error => error,
-        })?;
-    }
-    Ok(readers)
-}
-
-async fn read_topic<'a>(
-    topic: &Topic<'_>,
-    group: &'a str,
-    copy_group: &str,
-) -> Result<Option<Reader<'a>>, CommandError> {
-    let offsets = &topic.cluster.offsets;
-    let committed = offsets.committed(group, topic.queues.clone()).await.into_complete();
-    let committed = committed.map_err(|error| Side::Source.failed(error))?.into_iter();
-    let committed: Committed =
-        committed.filter_map(|(queue, it)| Some((topic.stable_name(&queue), it?))).collect();
-    if committed.is_empty() {
+/// The retries that `--follow` copies for groups that were moved before. `None` without `--groups`.
+pub(super) async fn followed_retries<'a>(
+    topics: &'a [TopicPair<'a>],
+    args: &'a CopyArgs,
+) -> Result<Option<Retries<'a>>, CommandError> {
+    let groups = args.groups();
+    if groups.is_empty() {
         return Ok(None);
     }
-    let ends = offsets.latest(topic.queues.clone()).await.into_complete();
-    let ends = ends.map_err(|error| Side::Source.failed(error))?;
-    let unread =
-        async |group: &str| unread(offsets, group, &ends).await.map_err(|error| Side::Source.failed(error));
-    // What has arrived since the copy began is left for a later run.
-    let waiting = unread(group).await? - unread(copy_group).await?;
-    Ok(Some(Reader { group, committed, waiting }))
+    let from = topics[0].from.cluster;
+    // A member at the source would get the same retries as those at the target.
+    progress::all_are_stopped(&Members::new(from, topics.iter().map(|it| &it.from)), &groups).await?;
+    let readers = progress::readers(topics, &groups).await?;
+    stderr::print("note: with --follow, the retries of the --groups are copied, but no offsets are set");
+    Ok(Some(Retries::new(topics, &readers, args)))
 }
 
-/// The ends of the target's queues, once they include this run's copies. A broker adds a message to its queue
-/// only after it has confirmed it.
-async fn ends(topic: &Topic<'_>, target: &Target<'_>) -> Result<Vec<(MessageQueue, i64)>, CommandError> {
-    if topic.brokers.iter().any(|it| !it.is_readable || it.read_queues < it.write_queues) {
-        return Err(
-            Side::Target.failed(format_args!("{} has queues that are closed for reading", topic.name))
-        );
-    }
-    let began = Instant::now();
-    loop {
-        let ends = topic.cluster.offsets.latest(topic.queues.clone()).await.into_complete();
-        let ends = ends.map_err(|error| Side::Target.failed(error))?;
-        match ends.iter().find(|(queue, end)| target.ends.get(queue) > Some(end)) {
-            None => return Ok(ends),
-            Some((queue, _)) if began.elapsed() > topic.cluster.timeout => {
-                let queue = Excerpt::text(queue);
-                return Err(Side::Target.failed(format_args!("{queue} does not show the last copies yet")));
-            }
-            Some(_) => sleep(INDEX_INTERVAL).await,
+async fn plan_all<'a>(
+    topics: &[TopicPair<'_>],
+    copies: &[TopicCopy<'_>],
+    readers: &[Vec<Reader<'a>>],
+    args: &CopyArgs,
+    log: StderrLog,
+) -> Result<Vec<Plan<'a>>, CommandError> {
+    let read = Vec::from_iter(topics.iter().zip(readers).filter(|(_, readers)| !readers.is_empty()));
+    let ends = target_ends(&Vec::from_iter(read.iter().map(|(topic, _)| *topic)), copies).await?;
+    let planner = Planner {
+        permits: Semaphore::new(MAX_READERS),
+        bar: output::progress::bar(Some(ends.values().map(|end| end.unsigned_abs()).sum()), log),
+        abandons_missing: args.abandon_missing,
+    };
+    let plan = async |(topic, readers): (&TopicPair<'_>, &Vec<Reader<'a>>)| {
+        let ends = Vec::from_iter(topic.to.queues.iter().map(|queue| (queue.clone(), ends[queue])));
+        planner.plan(topic, &ends, readers).await
+    };
+    let plans = stream::iter(read).map(plan).buffered(MAX_READERS).try_concat().await;
+    planner.bar.finish_and_clear();
+    plans
+}
+
+/// The ends of the target's queues, once they include this run's `copies`. A broker adds a message to its
+/// queue only after it has confirmed it. There is at least one topic.
+async fn target_ends(
+    topics: &[&TopicPair<'_>],
+    copies: &[TopicCopy<'_>],
+) -> Result<BTreeMap<MessageQueue, i64>, CommandError> {
+    let to = topics[0].to.cluster;
+    for topic in topics.iter().map(|topic| &topic.to) {
+        if topic.brokers.iter().any(|it| !it.is_readable || it.read_queues < it.write_queues) {
+            return Err(to.failed(format_args!("{} has queues that are closed for reading", topic.name)));
         }
     }
-}
-
-/// For each of `readers`, its offsets in the queues of `ends`.
-async fn translate_topic(
-    TopicPair { from, to }: &TopicPair<'_>,
-    ends: &[(MessageQueue, i64)],
-    readers: &[Reader<'_>],
-    bar: &ProgressBar,
-) -> Result<Vec<Vec<i64>>, CommandError> {
-    let groups = Vec::from_iter(readers.iter().map(|reader| &reader.committed));
-    let mut originals = readers::originals(from);
-    let mut translated = vec![Vec::new(); groups.len()];
-    for (queue, end) in ends {
-        let bar_end = bar.position().saturating_add(end.unsigned_abs());
-        let range = [(queue.clone(), 0..*end)];
-        let mut reader = TargetReader::new(&to.cluster.admin, &range, bar);
-        let offsets = translate(&mut originals, &mut reader, *end, &groups).await.map_err(|error| {
-            CommandError::failed(format_args!(
-                "the offsets in {} cannot be translated: {error}",
-                Excerpt::text(queue)
-            ))
-        })?;
-        translated.iter_mut().zip(offsets).for_each(|(of_group, offset)| of_group.push(offset));
-        bar.set_position(bar_end);
+    let stored = BTreeMap::from_iter(copies.iter().flat_map(|copy| &copy.target.ends));
+    let mut unsettled = Vec::from_iter(topics.iter().flat_map(|topic| topic.to.queues.clone()));
+    let mut ends = BTreeMap::new();
+    let mut waits_since = None;
+    loop {
+        ends.extend(to.complete(async |it| it.latest(unsettled.clone()).await).await?);
+        unsettled.retain(|queue| stored.get(queue).is_some_and(|stored| **stored > ends[queue]));
+        let Some(queue) = unsettled.first() else { return Ok(ends) };
+        if waits_since.get_or_insert_with(Instant::now).elapsed() > to.timeout {
+            return Err(to.failed(format_args!("{} does not show the last copies yet", Excerpt::text(queue))));
+        }
+        sleep(INDEX_INTERVAL).await;
     }
-    Ok(translated)
 }
 
-/// Fails if fewer messages follow the group's `offsets` at the target than it has not consumed at the source.
-fn has_backlog(
-    topic: &str,
-    reader: &Reader<'_>,
-    ends: &[(MessageQueue, i64)],
-    offsets: &[i64],
-) -> Result<(), CommandError> {
-    let Reader { group, waiting, .. } = reader;
-    let copies: i64 = ends.iter().zip(offsets).map(|((_, end), offset)| end - offset).sum();
-    if copies >= *waiting {
-        return Ok(());
-    }
-    Err(CommandError::failed(format_args!(
-        "no group was moved: {waiting} messages of {topic} wait for {group} at the source, but only {copies} at \
-         the target. The copy's group has started after them or copied them elsewhere, or the target has deleted \
-         them. Copy again with a new --group, or pass --abandon-missing"
-    )))
-}
-
-/// Commits those `offsets` that `group` lacks. Each queue needs one, even an empty one: without it, Java's
-/// consumers may start at the end.
+/// Commits those `offsets` that `group` lacks, and adds each to `done` that the target has confirmed or
+/// already had. Each queue needs one, even an empty one: without it, Java's consumers may start at the end.
 async fn commit(
-    topic: &Topic<'_>,
+    to: &Cluster<'_>,
     group: &str,
-    ends: &[(MessageQueue, i64)],
-    offsets: &[i64],
+    mut offsets: Vec<GroupOffset>,
     done: &mut Vec<GroupOffset>,
 ) -> Result<(), CommandError> {
-    let handle = &topic.cluster.offsets;
-    let existing = handle.committed(group, topic.queues.clone()).await.into_complete();
-    let existing = existing.map_err(|error| Side::Target.failed(error))?;
-    let queues = || ends.iter().zip(offsets).zip(existing.iter().map(|(_, it)| *it));
-    let missing = queues().filter(|(_, existing)| existing.is_none());
-    let results =
-        handle.commit(group, Vec::from_iter(missing.map(|(((queue, _), it), _)| (queue.clone(), *it)))).await;
-    let failed =
-        BTreeSet::from_iter(results.iter().filter(|(_, it)| it.is_err()).map(|(queue, _)| queue.clone()));
-    for (((queue, end), &offset), existing) in queues().filter(|(((queue, _), _), _)| !failed.contains(queue))
-    {
-        done.push(GroupOffset {
-            group: group.to_owned(),
-            topic: topic.name.to_owned(),
-            broker: queue.broker().to_owned(),
-            queue_id: queue.id(),
-            offset,
-            waiting: end - offset,
-            existing,
-        });
-    }
+    let queues = Vec::from_iter(offsets.iter().map(GroupOffset::queue));
+    let reported = to.complete(async |it| moves::committed_or_zero(it, group, queues.clone()).await).await?;
+    let read_existing = async |offset: &mut GroupOffset| {
+        let queue = offset.queue();
+        offset.existing = reported[&queue];
+        if offset.existing == Some(0) && offset.offset != 0 {
+            // Version 4 also reports a missing offset as 0, and takes a listing to tell the two apart.
+            offset.existing =
+                to.complete(async |it| it.committed(group, [queue.clone()]).await).await?[&queue];
+        }
+        Ok::<_, CommandError>(())
+    };
+    stream::iter(&mut offsets).map(read_existing).buffer_unordered(MAX_LISTINGS).try_collect::<()>().await?;
+    // For the same reason, an offset of 0 is committed even if it seems to exist.
+    let missing =
+        offsets.iter().filter(|it| it.existing.is_none() || (it.existing, it.offset) == (Some(0), 0));
+    let results = to.offsets.commit(group, Vec::from_iter(missing.map(|it| (it.queue(), it.offset)))).await;
+    let has_failed = BTreeMap::from_iter(results.iter().map(|(queue, it)| (queue.clone(), it.is_err())));
+    done.extend(offsets.into_iter().filter(|it| has_failed.get(&it.queue()) != Some(&true)));
     results.into_complete().map(drop).map_err(|error| {
-        Side::Target.failed(format_args!(
+        to.failed(format_args!(
             "the offsets of {group} cannot be set (--create creates a missing group): {error}"
         ))
     })

@@ -1,12 +1,12 @@
 //! The other members of the copy's group. They would miss what is copied, or wait for the copy.
 
-use std::{process, time::Duration};
+use std::{collections::BTreeSet, process, time::Duration};
 
 use rocketmq_client::{PullConsumer, cli_bridge::other_members};
 use rocketmq_transport::Excerpt;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Topic, queue_of_each_broker};
 use crate::{connect, error::CommandError, output::stderr};
 
 /// The instance name by which other runs recognise the client id of a copy. It starts with the `given` one.
@@ -14,51 +14,73 @@ pub(super) fn instance_name(given: Option<&str>) -> String {
     format!("{:.100}{MARK}", given.map_or_else(|| process::id().to_string(), str::to_owned))
 }
 
-/// The members of `group` at the brokers of the cluster's topics, other than this process.
-pub(super) async fn list(cluster: &Cluster<'_>, group: &str) -> Vec<String> {
-    other_members(cluster.client, group, &cluster.topics, cluster.timeout).await
+/// The members of groups at the brokers of some topics.
+pub(super) struct Members<'a> {
+    cluster: &'a Cluster<'a>,
+    /// A few of the topics, which cover all the brokers. A broker has one list for all topics.
+    topics: Vec<String>,
 }
 
-/// Fails if `group` has another member. Waits for a while if that is a copy, since brokers still list one
-/// that was killed or whose host has crashed.
-pub(super) async fn until_alone(from: &Cluster<'_>, group: &str) -> Result<(), CommandError> {
-    let mut since = None;
-    loop {
-        let members = list(from, group).await;
-        if let Some(service) = members.iter().find(|id| !is_copy(id)) {
-            return Err(running(service));
-        }
-        let Some(copy) = members.first() else { return Ok(()) };
-        let since = since.get_or_insert_with(|| {
-            stderr::print(&format!(
-                "warning: waiting up to {} s for the brokers to drop another copy of the group, {}; stop it if \
-                 it still runs",
-                MAX_WAIT.as_secs(),
-                Excerpt::name(copy)
-            ));
-            Instant::now()
-        });
-        if since.elapsed() >= MAX_WAIT {
-            return Err(running(copy));
-        }
-        sleep(WAIT_INTERVAL).await;
+impl<'a> Members<'a> {
+    pub(super) fn new(cluster: &'a Cluster<'a>, topics: impl IntoIterator<Item = &'a Topic<'a>>) -> Self {
+        let topics = BTreeSet::from_iter(queue_of_each_broker(topics).iter().map(|it| it.topic().to_owned()));
+        Self { cluster, topics: topics.into_iter().collect() }
     }
-}
 
-/// Returns once `group` has another member, such as a service that someone has started again.
-pub(super) async fn until_one_joins(from: &Cluster<'_>, group: &str) -> CommandError {
-    loop {
-        sleep(WATCH_INTERVAL).await;
-        if let Some(member) = list(from, group).await.first() {
-            return running(member);
+    /// The members of `group`, other than this process.
+    async fn list(&self, group: &str) -> Vec<String> {
+        other_members(self.cluster.client, group, &self.topics, self.cluster.timeout).await
+    }
+
+    /// Fails if `group` has a member.
+    pub(super) async fn none_runs(&self, group: &str) -> Result<(), CommandError> {
+        let Some(member) = self.list(group).await.into_iter().next() else { return Ok(()) };
+        Err(self.cluster.failed(format_args!("it has a running member, {}", Excerpt::name(&member))))
+    }
+
+    /// Fails if `group` has another member. Waits for a while if that is a copy, since brokers still list one
+    /// that was killed or whose host has crashed.
+    pub(super) async fn until_alone(&self, group: &str) -> Result<(), CommandError> {
+        let mut since = None;
+        loop {
+            let members = self.list(group).await;
+            if let Some(service) = members.iter().find(|id| !is_copy(id)) {
+                return Err(running(service));
+            }
+            let Some(copy) = members.first() else { return Ok(()) };
+            let since = since.get_or_insert_with(|| {
+                stderr::print(&format!(
+                    "warning: waiting up to {} s for the brokers to drop another copy of the group, {}; stop it \
+                     if it still runs",
+                    MAX_WAIT.as_secs(),
+                    Excerpt::name(copy)
+                ));
+                Instant::now()
+            });
+            if since.elapsed() >= MAX_WAIT {
+                return Err(running(copy));
+            }
+            sleep(WAIT_INTERVAL).await;
         }
     }
-}
 
-/// Keeps this process in `group` until the result is dropped, so that another copy also waits while the
-/// groups are moved. The consumer is never started, and so reads nothing.
-pub(super) fn stay_listed(from: &Cluster<'_>, group: &str) -> Result<PullConsumer, CommandError> {
-    from.client.pull_consumer(group, &*from.topics[0]).read_only().build().map_err(connect::invalid)
+    /// Returns once `group` has another member, such as a service that someone has started again.
+    pub(super) async fn until_one_joins(&self, group: &str) -> CommandError {
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            if let Some(member) = self.list(group).await.first() {
+                return running(member);
+            }
+        }
+    }
+
+    /// Keeps this process in `group` until the result is dropped, so that another copy also waits while no
+    /// topic is read. The consumers are never started, and so read nothing.
+    pub(super) fn stay_listed(&self, group: &str) -> Result<Vec<PullConsumer>, CommandError> {
+        let consumer =
+            |topic: &String| self.cluster.client.pull_consumer(group, &**topic).read_only().build();
+        self.topics.iter().map(consumer).collect::<Result<_, _>>().map_err(connect::invalid)
+    }
 }
 
 /// A client id starts with `ADDRESS@INSTANCE#`.

@@ -1,10 +1,10 @@
 //! The summary at the end of a copy.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
-use super::{groups::GroupOffset, source::Source, target::Target};
+use super::{groups::Moved, plan::GroupOffset, turns::Totals};
 use crate::{
     error::CommandError,
     output::{
@@ -20,25 +20,24 @@ pub(super) struct Report {
     stored: u64,
     read_by_broker: Tally,
     stored_by_broker: Tally,
+    /// The retries that were copied. The other counts do not include them.
+    retries: u64,
     group_offsets: Vec<GroupOffset>,
+    /// How many more messages wait for a group at the target than at the source.
+    repeats_by_group: BTreeMap<String, i64>,
     elapsed_us: u64,
 }
 
 impl Report {
-    pub(super) fn new(
-        sources: &[Source<'_>],
-        targets: &[Target<'_>],
-        group_offsets: Vec<GroupOffset>,
-        elapsed: Duration,
-    ) -> Self {
-        let read: Tally = sources.iter().map(|source| &source.read).sum();
-        let stored: Tally = targets.iter().map(|target| &target.stored).sum();
+    pub(super) fn new(Totals { read, stored }: Totals, moved: Moved, elapsed: Duration) -> Self {
         Self {
             read: read.total(),
             stored: stored.total(),
             read_by_broker: read,
             stored_by_broker: stored,
-            group_offsets,
+            retries: moved.retries,
+            group_offsets: moved.offsets,
+            repeats_by_group: moved.repeats,
             elapsed_us: json::micros(elapsed),
         }
     }
@@ -51,11 +50,14 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let text = format!(
+        let mut text = format!(
             "read {}\nstored {}\n",
             self.read_by_broker.text("from"),
             self.stored_by_broker.text("at")
         );
+        if self.retries > 0 {
+            text += &format!("copied {} retries\n", self.retries);
+        }
         if self.group_offsets.is_empty() {
             return text;
         }
@@ -69,6 +71,10 @@ impl Report {
             vec![cell(group), cell(topic), cell(broker), cell(queue_id), cell(offset), cell(waiting), result]
         };
         let header = ["GROUP", "TOPIC", "BROKER", "QUEUE", "OFFSET", "WAITING", "RESULT"];
-        format!("{text}\n{}", table(&header, self.group_offsets.iter().map(row)))
+        text += &format!("\n{}\n", table(&header, self.group_offsets.iter().map(row)));
+        for (group, count) in &self.repeats_by_group {
+            text += &format!("{group} will get {count} messages again\n");
+        }
+        text
     }
 }

@@ -1,9 +1,10 @@
-//! Reads the topic that is copied.
+//! Reads a topic of the source during one of its turns.
 
 use std::{
     collections::BTreeMap,
     mem,
     num::NonZeroUsize,
+    ops::Range,
     pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -11,24 +12,27 @@ use std::{
 
 use indicatif::ProgressBar;
 use rocketmq_client::{
-    CorruptMessage, MessageQueue, OffsetError, PullConsumer, PulledMessage, cli_bridge::keep_stored_bodies,
+    CorruptMessage, MessageQueue, OffsetError, PullConsumer, PulledMessage, QueuePosition,
+    cli_bridge::keep_stored_bodies,
 };
 use rocketmq_transport::{ErrorChain, Excerpt};
 use tokio::time::{Instant, timeout};
 
-use super::{args::CopyArgs, checks::unread, cluster::Topic, outage::Outage};
-use crate::{
-    error::CommandError,
-    output::{stderr, tally::Tally},
-};
+use super::{args::CopyArgs, cluster::Topic, outage::Outage};
+use crate::{error::CommandError, output::stderr};
+
+/// The offsets that are left to copy in each queue. No range is empty.
+pub(super) type Backlog = BTreeMap<MessageQueue, Range<i64>>;
 
 pub(super) struct Source<'a> {
     args: &'a CopyArgs,
     topic: &'a Topic<'a>,
     consumer: PullConsumer,
     max_batch: NonZeroUsize,
-    /// The queues whose committed offset is not known to be at their end. `None` with `--follow`.
-    remaining: Option<BTreeMap<MessageQueue, Remainder>>,
+    /// The queues whose committed offset is not known to be at their end. `None` if the turn has no end.
+    remaining: Option<Backlog>,
+    /// About how many messages of the backlog have not been received.
+    unreceived: usize,
     /// Whether the last batch has reached the end of a queue.
     is_check_due: bool,
     /// Since when the remaining queues have neither had a message nor a commit.
@@ -36,56 +40,49 @@ pub(super) struct Source<'a> {
     /// The first message that cannot be read. The copy stops before it.
     unreadable: Arc<OnceLock<CorruptMessage>>,
     outage: Outage,
-    /// About how many messages there are to copy. `None` with `--follow`.
-    pub(super) expected: Option<u64>,
-    pub(super) read: Tally,
-}
-
-/// The progress in a queue.
-struct Remainder {
-    /// The queue's end at the start of the run.
-    end: i64,
-    /// The highest offset that the broker has reported for the group.
-    committed: i64,
 }
 
 impl<'a> Source<'a> {
-    /// Notes the ends of the queues, and starts to read.
-    pub(super) async fn start(topic: &'a Topic<'a>, args: &'a CopyArgs) -> Result<Self, CommandError> {
+    /// Reads `backlog`, or without one also all later messages. It takes one of `shares` equal parts of the
+    /// memory for reading. `start` applies to a queue in which the group has no offset.
+    pub(super) fn new(
+        topic: &'a Topic<'a>,
+        args: &'a CopyArgs,
+        backlog: Option<Backlog>,
+        start: QueuePosition,
+        shares: NonZeroUsize,
+    ) -> Result<Self, CommandError> {
         let cluster = topic.cluster;
-        let ends = ends(topic).await?;
-        let expected =
-            unread(&cluster.offsets, &args.group, &ends).await.map_err(|error| cluster.failed(error))?;
         let unreadable = Arc::new(OnceLock::new());
         let first_unreadable = Arc::clone(&unreadable);
-        let shares = cluster.topics.len().min(MAX_SHARES);
         let max_batch = NonZeroUsize::new(MAX_BATCH / shares).expect("there are only a few shares");
-        let builder = cluster
+        let mut builder = cluster
             .client
             .pull_consumer(&*args.group, topic.name)
-            .start(args.from.into())
+            .start(start)
+            // The topic had a route at the start, so a missing one means that its brokers are down.
+            .wait_for_topic()
             .max_buffered(2 * max_batch.get())
             .max_buffered_bytes(MAX_BATCH_BYTES / shares)
             .max_body_bytes(MAX_BODY_BYTES)
             .on_unreadable(move |error| drop(first_unreadable.set(error.clone())));
-        let builder = if args.follow { builder } else { builder.queues(topic.queues.clone()) };
+        if let Some(backlog) = &backlog {
+            builder = builder.queues(backlog.keys().cloned());
+        }
         let consumer = keep_stored_bodies(builder)
             .build()
             .map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        consumer.start().await.map_err(|error| cluster.failed(error))?;
-        let remainder = |(queue, end)| (queue, Remainder { end, committed: 0 });
         Ok(Self {
             args,
             topic,
             consumer,
             max_batch,
-            remaining: (!args.follow).then(|| ends.into_iter().map(remainder).collect()),
-            is_check_due: expected == 0,
+            unreceived: backlog.as_ref().map_or(0, |it| size(it).try_into().unwrap_or(usize::MAX)),
+            remaining: backlog,
+            is_check_due: false,
             stalled_since: None,
             unreadable,
             outage: cluster.outage(),
-            expected: (!args.follow).then_some(expected.unsigned_abs()),
-            read: topic.queues.iter().map(MessageQueue::broker).collect(),
         })
     }
 
@@ -97,7 +94,9 @@ impl<'a> Source<'a> {
     ) -> Result<Option<Vec<PulledMessage>>, CommandError> {
         let consumer = self.consumer.clone();
         let linger = if self.args.follow { FOLLOW_LINGER } else { LINGER };
-        let mut receive = pin!(consumer.receive_batch_within(self.max_batch, linger));
+        // The last batch of a backlog need not wait for messages that will not come.
+        let max = NonZeroUsize::new(self.unreceived).map_or(self.max_batch, |left| left.min(self.max_batch));
+        let mut receive = pin!(consumer.receive_batch_within(max, linger));
         loop {
             if let Some(error) = self.unreadable.get() {
                 return Err(self.topic.cluster.failed(ErrorChain::new(error)));
@@ -151,8 +150,8 @@ impl<'a> Source<'a> {
                     continue;
                 }
             };
-            if offset > left.committed {
-                (left.committed, self.stalled_since) = (offset, None);
+            if offset > left.start {
+                (left.start, self.stalled_since) = (offset, None);
             }
             if offset >= left.end {
                 remaining.remove(&queue);
@@ -164,7 +163,7 @@ impl<'a> Source<'a> {
 
     /// Describes a wait for an end that does not come closer, as in a queue that has lost its last messages.
     fn stall(&mut self) -> Option<String> {
-        let (queue, Remainder { end, committed, .. }) = self.remaining.as_ref()?.first_key_value()?;
+        let (queue, Range { start: committed, end }) = self.remaining.as_ref()?.first_key_value()?;
         let lasted = self.stalled_since.get_or_insert_with(Instant::now).elapsed();
         (lasted > self.args.client.timeout().saturating_add(CHECK_INTERVAL)).then(|| {
             format!("the group stays at offset {committed} of {}, which ended at {end}", Excerpt::text(queue))
@@ -189,46 +188,43 @@ impl<'a> Source<'a> {
         if !batch.is_empty() {
             self.stalled_since = None;
         }
-        batch.iter().for_each(|message| self.read.add(message.queue().broker()));
+        self.unreceived = self.unreceived.saturating_sub(batch.len());
         batch
     }
 
-    /// Commits what was acked. Fails if that is not confirmed, or if messages were lost at the source.
-    pub(super) async fn finish(&self) -> Result<(), CommandError> {
+    /// Commits what was acked, and returns whether the brokers have confirmed that.
+    pub(super) async fn commit(&mut self) -> bool {
+        self.check_commits().await.is_empty()
+    }
+
+    /// Commits what was acked, and stops reading.
+    pub(super) async fn finish(self) -> Finished {
         let report = self.consumer.shutdown(self.args.client.timeout()).await;
         if report.truncated > 0 {
             stderr::print("warning: a broker of the source has lost its newest messages, as in a failover");
         }
         let is_at_ends = self.remaining.as_ref().is_some_and(BTreeMap::is_empty);
-        let topic = self.topic.name;
-        let problem = match (report.skipped, report.uncommitted) {
-            (count @ 1.., _) => {
-                format!("{count} messages of {topic} had expired before they could be copied")
-            }
-            (_, count @ 1..) if !is_at_ends => {
-                format!(
-                    "the offsets of {count} queues of {topic} are not committed, so the next run repeats messages"
-                )
-            }
-            _ => return Ok(()),
-        };
-        Err(self.topic.cluster.failed(problem))
+        Finished {
+            remaining: self.remaining.unwrap_or_default(),
+            expired: report.skipped,
+            uncommitted: if is_at_ends { 0 } else { report.uncommitted },
+        }
     }
 }
 
-/// The ends of the queues. Waits for an expected broker that has failed but is still listed.
-async fn ends(topic: &Topic<'_>) -> Result<Vec<(MessageQueue, i64)>, CommandError> {
-    let cluster = topic.cluster;
-    let mut outage = cluster.outage();
-    loop {
-        let ends = cluster.offsets.latest(topic.queues.clone()).await;
-        let is_permanent = ends.iter().any(|(_, end)| end.is_err_and(OffsetError::is_permanent));
-        match ends.into_complete() {
-            Ok(ends) => return Ok(ends),
-            Err(error) if is_permanent || cluster.expected.is_empty() => return Err(cluster.failed(error)),
-            Err(error) => outage.pause(error).await?,
-        }
-    }
+/// How far a [`Source`] has come.
+pub(super) struct Finished {
+    /// The part of its backlog that the group is not known to have passed.
+    pub(super) remaining: Backlog,
+    /// The messages that had expired before they could be read.
+    pub(super) expired: u64,
+    /// The number of queues whose last commit is not confirmed.
+    pub(super) uncommitted: usize,
+}
+
+/// The number of offsets in `backlog`.
+pub(super) fn size(backlog: &Backlog) -> u64 {
+    backlog.values().map(|range| range.end.abs_diff(range.start)).sum()
 }
 
 /// Whether `message` may come after the `unreadable` one in the same queue.
@@ -241,8 +237,6 @@ fn may_follow(message: &PulledMessage, unreadable: &CorruptMessage) -> bool {
 /// Enough to give each of many target queues a large request.
 const MAX_BATCH: usize = 8_192;
 const MAX_BATCH_BYTES: usize = 16 << 20;
-/// Several topics divide the limits of a batch, into at most this many shares so that requests stay large.
-const MAX_SHARES: usize = 4;
 /// How long a batch waits for more messages.
 const LINGER: Duration = Duration::from_millis(500);
 const FOLLOW_LINGER: Duration = Duration::from_millis(100);

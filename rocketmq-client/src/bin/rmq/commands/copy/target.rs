@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use indicatif::ProgressBar;
 use rocketmq_client::{
     Message, MessageQueue, PulledMessage, SendError, SendErrorKind, SendReceipt,
-    cli_bridge::{Mutex, OrderedSender, PlacedMessage, copies},
+    cli_bridge::{Mutex, OrderedSender, PlacedMessage, SharedWindow, copies},
 };
 use rocketmq_transport::{ErrorChain, Excerpt};
 use tokio::time::sleep;
@@ -38,6 +38,7 @@ impl<'a> Target<'a> {
     pub(super) async fn start(
         TopicPair { from, to }: &'a TopicPair<'a>,
         args: &CopyArgs,
+        window: Arc<SharedWindow>,
     ) -> Result<Self, CommandError> {
         let writable = Vec::from_iter(to.brokers.iter().filter(|it| it.is_writable && it.write_queues > 0));
         if writable.is_empty() {
@@ -46,7 +47,7 @@ impl<'a> Target<'a> {
         let builder = to.cluster.client.producer(GROUP).topics([to.name]).timeout(args.client.timeout());
         let producer = builder.queue_selector(args.queue_selector).build();
         let producer = producer.map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        let sender = OrderedSender::new(producer, to.name.into());
+        let sender = OrderedSender::new(producer, to.name.into()).with_window(window);
         sender.start().await.map_err(|error| Side::Target.failed(error))?;
         Ok(Self {
             from,

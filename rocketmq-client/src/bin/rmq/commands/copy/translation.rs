@@ -8,6 +8,7 @@
 mod tests;
 
 use std::{
+    cell::RefCell,
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -40,44 +41,45 @@ pub(super) trait ReadTarget {
 pub(super) struct Originals<S> {
     source: S,
     /// The addresses that the source's brokers are known to have had.
-    hosts: BTreeSet<SocketAddr>,
+    hosts: RefCell<BTreeSet<SocketAddr>>,
     /// The oldest stored message of each queue that has been looked at.
-    oldest: BTreeMap<MessageQueue, Option<Origin>>,
+    oldest: RefCell<BTreeMap<MessageQueue, Option<Origin>>>,
 }
 
 impl<S: ReadSource> Originals<S> {
     /// `hosts` are the current addresses of the source's brokers.
     pub(super) const fn new(source: S, hosts: BTreeSet<SocketAddr>) -> Self {
-        Self { source, hosts, oldest: BTreeMap::new() }
+        Self { source, hosts: RefCell::new(hosts), oldest: RefCell::new(BTreeMap::new()) }
     }
 
-    async fn include(&mut self, origin: &Origin) -> Result<bool, AdminError> {
-        if !self.oldest.contains_key(&origin.queue) {
+    /// Whether `origin` describes a message of the source. Calls may overlap.
+    pub(super) async fn include(&self, origin: &Origin) -> Result<bool, AdminError> {
+        if !self.oldest.borrow().contains_key(&origin.queue) {
             let oldest = self.source.first_from(&origin.queue, 0).await?;
-            self.hosts.extend(oldest.as_ref().map(|oldest| oldest.host));
-            self.oldest.insert(origin.queue.clone(), oldest);
+            self.hosts.borrow_mut().extend(oldest.as_ref().map(|oldest| oldest.host));
+            self.oldest.borrow_mut().insert(origin.queue.clone(), oldest);
         }
-        let fits_in_time = self.oldest[&origin.queue].as_ref().is_none_or(|oldest| {
+        let fits_in_time = self.oldest.borrow()[&origin.queue].as_ref().is_none_or(|oldest| {
             match origin.offset.cmp(&oldest.offset) {
                 Ordering::Less => origin.stored_ms <= oldest.stored_ms,
                 Ordering::Equal => origin.stored_ms == oldest.stored_ms,
                 Ordering::Greater => origin.stored_ms >= oldest.stored_ms,
             }
         });
-        if fits_in_time && self.hosts.contains(&origin.host) {
+        if fits_in_time && self.hosts.borrow().contains(&origin.host) {
             return Ok(true);
         }
         // The broker may have had another address, or its clock was set back.
         let stored = self.source.first_from(&origin.queue, origin.offset).await?;
         let is_stored = stored.is_some_and(|stored| Origin { sync: origin.sync, ..stored } == *origin);
-        self.hosts.extend(is_stored.then_some(origin.host));
+        self.hosts.borrow_mut().extend(is_stored.then_some(origin.host));
         Ok(is_stored)
     }
 }
 
 /// The offset of each of `groups` in a target queue that ends at `end`.
 pub(super) async fn translate(
-    originals: &mut Originals<impl ReadSource>,
+    originals: &Originals<impl ReadSource>,
     target: &mut impl ReadTarget,
     end: i64,
     groups: &[&Committed],

@@ -138,8 +138,8 @@ impl Model {
     fn translated(&self, groups: &[[i64; 2]]) -> Vec<i64> {
         let committed = |offsets: &[i64; 2]| (0..).map(source_queue).zip(*offsets).collect();
         let groups: Vec<Committed> = groups.iter().map(committed).collect();
-        let (mut originals, end) = (Originals::new(self, BTreeSet::new()), self.stored.len() as i64);
-        translate(&mut originals, &mut &*self, end, &Vec::from_iter(&groups)).now_or_never().unwrap().unwrap()
+        let (originals, end) = (Originals::new(self, BTreeSet::new()), self.stored.len() as i64);
+        translate(&originals, &mut &*self, end, &Vec::from_iter(&groups)).now_or_never().unwrap().unwrap()
     }
 
     /// The first stored message that is not a copy of one that the group has consumed.
@@ -238,7 +238,7 @@ fn a_former_address_of_a_broker_counts_once_the_source_confirms_a_record() {
             Ok(Some(Origin { host: SocketAddr::new(HOST.ip(), offset as u16), ..original(0, offset) }))
         }
     }
-    let mut originals = Originals::new(Moved, BTreeSet::new());
+    let originals = Originals::new(Moved, BTreeSet::new());
     for (offset, is_included) in [(2, false), (1, true), (2, true)] {
         assert_eq!(originals.include(&original(0, offset)).now_or_never().unwrap().unwrap(), is_included);
     }

@@ -1,0 +1,186 @@
+//! Moves the retries of the groups.
+//!
+//! `topics` finds the queues of their retry topics, and `transfer` copies the retries of one queue.
+//! `arrivals` reads the retry topics of the target, and sets the groups' offsets there.
+//!
+//! The run that moves the groups copies each retry that a group has not consumed and the target lacks. The
+//! copy's own group records how far it has come, and `--follow` continues from there. The offsets of the
+//! moved groups stay as they are, so that their services can go back to the source.
+
+mod arrivals;
+mod topics;
+mod transfer;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::{StreamExt as _, stream};
+use indicatif::ProgressBar;
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::Excerpt;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    arrivals::{Arrivals, RetryOffsets},
+    topics::{RetryTopics, SourceQueue},
+    transfer::{Selection, Transfer},
+};
+use super::{
+    args::CopyArgs,
+    cluster::{MAX_READERS, TopicPair},
+};
+use crate::{error::CommandError, output::stderr};
+
+pub(super) struct Retries<'a> {
+    topics: RetryTopics<'a>,
+    args: &'a CopyArgs,
+}
+
+/// Why retries were not copied, by their queue. `None` stands for queues that could not be found.
+type Problems = BTreeMap<Option<MessageQueue>, String>;
+
+impl<'a> Retries<'a> {
+    /// `readers` are the moved groups that read each of `topics`.
+    pub(super) fn new(topics: &'a [TopicPair<'a>], readers: &[Vec<&'a str>], args: &'a CopyArgs) -> Self {
+        Self { topics: RetryTopics::new(topics, readers), args }
+    }
+
+    /// Whether `topic`, with the namespace, is one of the retry topics.
+    pub(super) fn include(&self, topic: &str) -> bool {
+        self.topics.include(topic)
+    }
+
+    /// Copies the retries that wait, and adds them to `count`. Returns the offsets that the groups need at
+    /// the target. `known` are queues that the brokers have named, and the name servers may not list yet.
+    pub(super) async fn copy_all(
+        &self,
+        known: impl Iterator<Item = &MessageQueue>,
+        count: &mut u64,
+    ) -> Result<RetryOffsets<'a>, CommandError> {
+        let mut problems = Problems::new();
+        let queues = self.find(known, &mut problems).await;
+        let transfers = self.prepare(queues, &BTreeMap::new(), &mut problems).await;
+        let mut arrivals = Arrivals::read(&self.topics, &transfers).await;
+        let copy = async |transfer: &Transfer<'a>| {
+            let selection = arrivals.copies_for(transfer).map(Selection::Lacking)?;
+            Ok(transfer.run(&self.topics, self.args, selection, &CancellationToken::new()).await)
+        };
+        let outcomes: Vec<Result<_, String>> =
+            stream::iter(&transfers).map(copy).buffered(MAX_READERS).collect().await;
+        for (transfer, outcome) in transfers.iter().zip(outcomes) {
+            let problem = outcome.map_or_else(Some, |outcome| {
+                *count += outcome.count();
+                arrivals.expect(&outcome.stored);
+                outcome.failure.or(outcome.left_out)
+            });
+            problems.extend(problem.map(|problem| (Some(transfer.name().clone()), problem)));
+        }
+        self.accept(&problems, "no group was moved: ")?;
+        match arrivals.translate(&self.topics, &transfers).await {
+            Ok(offsets) => Ok(offsets),
+            // Without an offset, a group reads all of its retry topic, and so misses nothing.
+            Err(problem) => self
+                .accept(&[(None, problem)].into(), "no group was moved: ")
+                .map(|()| RetryOffsets::default()),
+        }
+    }
+
+    /// Copies the retries that come due, and adds them to `count`, until `stop` is cancelled. A failure is
+    /// reported and tried again, so that it does not hold up the topics. Fails if one is left at the end.
+    pub(super) async fn follow(
+        &self,
+        stop: &CancellationToken,
+        bar: &ProgressBar,
+        count: &mut u64,
+    ) -> Result<(), CommandError> {
+        let warn = |problem: &str| bar.suspend(|| stderr::print(&format!("warning: {problem}")));
+        // The ends of the queues that need no work until they grow.
+        let mut finished = BTreeMap::new();
+        let mut reported = Problems::new();
+        loop {
+            let mut problems = Problems::new();
+            let prepare = async {
+                let queues = self.find([].iter(), &mut problems).await;
+                let pause = TIME_PER_QUEUE.saturating_mul(queues.len().try_into().unwrap_or(u32::MAX));
+                (self.prepare(queues, &finished, &mut problems).await, pause.max(MIN_PAUSE))
+            };
+            let Some((transfers, pause)) = stop.run_until_cancelled(prepare).await else { break };
+            let outcomes =
+                stream::iter(&transfers).map(|it| it.run(&self.topics, self.args, Selection::New, stop));
+            for (transfer, outcome) in
+                transfers.iter().zip(outcomes.buffered(MAX_READERS).collect::<Vec<_>>().await)
+            {
+                *count += outcome.count();
+                outcome.left_out.as_deref().inspect(|problem| warn(problem));
+                match outcome.failure {
+                    Some(problem) => _ = problems.insert(Some(transfer.name().clone()), problem),
+                    None => _ = finished.insert(transfer.name().clone(), transfer.end),
+                }
+            }
+            problems.iter().filter(|(queue, _)| !reported.contains_key(queue)).for_each(|(_, it)| warn(it));
+            reported = problems;
+            if stop.run_until_cancelled(sleep(pause)).await.is_none() {
+                break;
+            }
+        }
+        self.accept(&reported, "")
+    }
+
+    async fn find(
+        &self,
+        known: impl Iterator<Item = &MessageQueue>,
+        problems: &mut Problems,
+    ) -> Vec<SourceQueue<'a>> {
+        let (queues, failure) = self.topics.find_queues(known).await;
+        problems
+            .extend(failure.map(|error| (None, format!("the retry topics cannot be looked up: {error}"))));
+        queues
+    }
+
+    /// The transfers for those `queues` that have had messages, and do not end where they were `finished`.
+    async fn prepare(
+        &self,
+        queues: Vec<SourceQueue<'a>>,
+        finished: &BTreeMap<MessageQueue, i64>,
+        problems: &mut Problems,
+    ) -> Vec<Transfer<'a>> {
+        let prepare = async |queue: SourceQueue<'a>| {
+            let name = queue.queue.name().clone();
+            let known_end = finished.get(&name).copied().unwrap_or(0);
+            (name, Transfer::prepare(queue, known_end).await)
+        };
+        let mut transfers = Vec::new();
+        for (name, prepared) in
+            stream::iter(queues).map(prepare).buffered(MAX_READERS).collect::<Vec<_>>().await
+        {
+            match prepared {
+                Ok(transfer) => transfers.extend(transfer),
+                Err(error) => {
+                    let problem =
+                        format!("the retries in {} cannot be counted: {error}", Excerpt::text(&name));
+                    problems.insert(Some(name), problem);
+                }
+            }
+        }
+        transfers
+    }
+
+    /// Fails if there are `problems`, with an error that starts with `prefix`. With `--abandon-retries`, it
+    /// only names them.
+    fn accept(&self, problems: &Problems, prefix: &str) -> Result<(), CommandError> {
+        if self.args.abandon_retries {
+            problems.values().for_each(|problem| stderr::print(&format!("warning: {problem}")));
+            return Ok(());
+        }
+        let Some(first) = problems.values().next() else { return Ok(()) };
+        let more = match problems.len() - 1 {
+            0 => String::new(),
+            count => format!(", and {count} more queues have retries that were not copied"),
+        };
+        Err(CommandError::failed(format_args!("{prefix}{first}{more}; --abandon-retries leaves them behind")))
+    }
+}
+
+/// The pause between two searches for new retries grows with the number of queues, to limit their load.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const TIME_PER_QUEUE: Duration = Duration::from_millis(10);
