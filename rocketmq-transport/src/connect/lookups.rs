@@ -4,15 +4,17 @@
 //! long, so a lookup runs in a task of its own, and two rules let its result serve later dials:
 //!
 //! - A dial joins the lookup in flight for its peer. Lookups therefore do not pile up.
-//! - The addresses from a slow lookup are kept. The next dials use them if their own lookup is slow too.
+//! - The addresses from a slow lookup are kept for one dial, unless a dial has had the time to try them.
 //!
-//! Nothing is kept of a lookup that is fast, so with working DNS each dial gets current addresses.
+//! Nothing else is cached, because an old address may belong to another server.
 
 use std::{
     collections::HashMap,
+    future::poll_fn,
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    task::Poll,
     time::Duration,
 };
 
@@ -66,24 +68,27 @@ impl Lookups {
         Self { resolver, state: Arc::default(), dropped: CancellationToken::new() }
     }
 
-    /// The addresses of `peer`. If `deadline` expires first, the error holds [`LookupContinues`]. Dropping
-    /// the future does not cancel the lookup.
+    /// The addresses for a dial to `peer`. If `deadline` expires first, the error holds [`LookupContinues`].
+    /// Dropping the future does not cancel the lookup.
     pub(super) async fn addresses(&self, peer: &Peer, deadline: RequestDeadline) -> Resolved {
+        match self.take_kept(peer) {
+            Some(addresses) => Ok(addresses),
+            None => self.look_up(peer, deadline).await,
+        }
+    }
+
+    /// Removes the addresses that are kept for the next dial to `peer`.
+    pub(super) fn take_kept(&self, peer: &Peer) -> Option<Vec<SocketAddr>> {
+        let kept = self.state.lock().kept.remove(peer)?;
+        (Instant::now() < kept.until).then_some(kept.addresses)
+    }
+
+    async fn look_up(&self, peer: &Peer, deadline: RequestDeadline) -> Resolved {
         if let Ok(literal) = peer.host().parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(literal, peer.port())]);
         }
         let began = Instant::now();
-        let mut lookup = self.join_or_start(peer, deadline, began);
-        let grace = GRACE.min(deadline.remaining(began) / 4);
-        let mut ended = until(Some(began + grace), &mut lookup).await;
-        if ended.is_none() {
-            let kept = self.state.lock().kept(peer, Instant::now());
-            if let Some(addresses) = kept {
-                return Ok(addresses);
-            }
-            ended = until(deadline.at(), lookup).await;
-        }
-        match ended {
+        match until(deadline.at(), self.join_or_start(peer, deadline, began)).await {
             Some(Ok(resolved)) => resolved,
             Some(Err(_)) => Err(io::Error::other("the runtime of the lookup has shut down")),
             None => Err(io::Error::new(io::ErrorKind::TimedOut, LookupContinues(began.elapsed()))),
@@ -112,6 +117,7 @@ impl Lookups {
             state: Arc::clone(&self.state),
             limit: deadline.at().map_or(MAX_LOOKUP, |at| MAX_LOOKUP.max(at.saturating_duration_since(now))),
             slow: SLOW.min(deadline.remaining(now) / 2),
+            hedge_at: deadline.at(),
             has_ended: false,
         };
         tokio::spawn(self.dropped.clone().run_until_cancelled_owned(lookup.run(Arc::clone(&self.resolver))));
@@ -121,19 +127,13 @@ impl Lookups {
 
 impl Resolver for Lookups {
     fn resolve<'a>(&'a self, peer: &'a Peer) -> Resolving<'a> {
-        Box::pin(self.addresses(peer, RequestDeadline::never()))
+        Box::pin(self.look_up(peer, RequestDeadline::never()))
     }
 }
 
 impl Drop for Lookups {
     fn drop(&mut self) {
         self.dropped.cancel();
-    }
-}
-
-impl State {
-    fn kept(&self, peer: &Peer, now: Instant) -> Option<Vec<SocketAddr>> {
-        self.kept.get(peer).filter(|kept| now < kept.until).map(|kept| kept.addresses.clone())
     }
 }
 
@@ -144,6 +144,8 @@ struct Lookup {
     limit: Duration,
     /// A lookup that takes this long leaves a dial too little time, so its result is kept.
     slow: Duration,
+    /// When the resolver is asked a second time, since the first query may hang for good.
+    hedge_at: Option<Instant>,
     /// Set once the entry is removed. The drop then leaves the key alone, since a new lookup may own it.
     has_ended: bool,
 }
@@ -151,7 +153,19 @@ struct Lookup {
 impl Lookup {
     async fn run(mut self, resolver: Arc<dyn Resolver>) {
         let began = Instant::now();
-        let resolving = async { until(began.checked_add(self.limit), resolver.resolve(&self.key.0)).await };
+        let hedged = async {
+            let mut first = resolver.resolve(&self.key.0);
+            if let Some(resolved) = until(self.hedge_at, &mut first).await {
+                return resolved;
+            }
+            let mut second = resolver.resolve(&self.key.0);
+            poll_fn(|context| match first.as_mut().poll(context) {
+                Poll::Pending => second.as_mut().poll(context),
+                ready => ready,
+            })
+            .await
+        };
+        let resolving = until(began.checked_add(self.limit), hedged);
         let resolved = match catch_async(UserCode::Resolver, resolving).await {
             Ok(Some(resolved)) => resolved,
             Ok(None) => Err(io::Error::new(
@@ -212,8 +226,6 @@ pub(crate) fn lookup_continues(error: &io::Error) -> bool {
 const MAX_LOOKUP: Duration = Duration::from_secs(30);
 /// A lookup is slow if it takes this long, or half the time of its dial.
 const SLOW: Duration = Duration::from_secs(1);
-/// How long a dial waits for its lookup before it uses the addresses that are kept.
-const GRACE: Duration = Duration::from_millis(250);
 /// How long addresses are kept. This serves a caller that comes once a minute. Much older addresses may
 /// belong to another server.
 const MAX_AGE: Duration = Duration::from_mins(2);

@@ -40,8 +40,9 @@ use crate::{
 /// A name lookup may take 30 s, even if its dial ends earlier, and all dials to a peer share one lookup. If
 /// a dial times out during the lookup, the requests that have time left wait for the next dial.
 ///
-/// The addresses from a slow lookup, which takes 1 s or half of its dial's time, are kept for two minutes. A
-/// dial uses them if its own lookup has not finished after 250 ms. Other results are not cached.
+/// A lookup that outlasts its dial asks the resolver a second time, and the first answer counts. If a slow
+/// lookup has left no dial enough time, its addresses serve one dial within two minutes. Other results are
+/// not cached.
 ///
 /// # Examples
 ///
@@ -152,6 +153,10 @@ impl TcpConnector {
         }
         let mut race = Race::new(&*self.dialer, addresses);
         let connected = race.run(deadline, &progress).await;
+        if connected.is_some() || !deadline.is_expired(Instant::now()) {
+            // The lookup has left enough time, so the next dial needs no old addresses.
+            self.lookups.take_kept(peer);
+        }
         if has_several {
             // After a failure, the next dial starts with the first address not tried, so that all are tried
             // in the end.

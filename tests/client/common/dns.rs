@@ -17,7 +17,7 @@ use rocketmq_transport::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::support::network::{MS, Network, ONE_BROKER, ROUTE, Reply, STORED, answer, lock, message};
+use crate::support::network::{MS, Network, ONE_BROKER, ROUTE, Reply, SEND, STORED, answer, lock, message};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HAS_ROUTE: Reply = Reply::Body(Duration::ZERO, ONE_BROKER);
@@ -91,7 +91,7 @@ async fn a_send_with_enough_time_waits_for_slow_lookups() {
         let (dns, began) = (Dns::with_delay(5 * SECOND), Instant::now());
         dns.producer(namesrv, 30 * SECOND).send(message()).await.unwrap();
         assert!(began.elapsed() < 11 * SECOND, "{:?}", began.elapsed());
-        assert_eq!((dns.lookups_of("ns"), dns.lookups_of("a")), (1, 1));
+        assert!(dns.lookups_of("ns") <= 2 && dns.lookups_of("a") <= 2, "{:?}", dns.lookups);
     }
 }
 
@@ -121,7 +121,34 @@ async fn the_error_names_the_resolution_and_hung_lookups_do_not_pile_up() {
             let error = producer.send(message()).await.unwrap_err().to_string();
             assert!(error.contains("resolved") && !error.contains("silent"), "{error}");
         }
-        assert_eq!(dns.lookups_of("ns"), 4, "{namesrv}");
+        assert!((4..=8).contains(&dns.lookups_of("ns")), "{namesrv}: {:?}", dns.lookups);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_hung_lookup_costs_only_one_dial() {
+    let dns = Dns::with_delay(Duration::ZERO);
+    dns.set("a", 3_600 * SECOND, &["10.0.1.1:1"]);
+    let producer = dns.producer("ns:1", 4 * SECOND);
+    let recovers = async {
+        sleep(SECOND).await;
+        dns.set("a", Duration::ZERO, &["10.0.1.1:1"]);
+    };
+    tokio::join!(producer.send(message()), recovers).0.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_connection_does_not_go_to_the_old_address_of_a_moved_broker() {
+    for delay in [1_200 * MS, 5 * SECOND] {
+        let dns = Dns::with_delay(delay);
+        let [old, new] = ["10.0.1.1:1", "10.0.1.2:1"].map(|address| dns.network.always(address, STORED));
+        let producer = dns.producer("ns:1", 30 * SECOND);
+        producer.send(message()).await.unwrap();
+        dns.set("a", delay, &["10.0.1.2:1"]);
+        old.cut();
+        sleep(MS).await;
+        producer.send(message()).await.unwrap();
+        assert_eq!([old.count(SEND), new.count(SEND)], [1, 1], "{delay:?}");
     }
 }
 

@@ -270,22 +270,23 @@ async fn a_panic_of_the_resolver_is_reported_as_such() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lookup_that_leaves_a_dial_too_little_time_serves_the_next_dials_for_a_while() {
+async fn a_lookup_that_leaves_a_dial_too_little_time_serves_the_next_dial() {
     let (_, connector) = FakeHost::new([DialOutcome::Connects(200)], 2_900);
     dial(&connector, None).await.unwrap_err();
     let start = Instant::now();
     dial(&connector, None).await.unwrap();
-    assert_eq!(start.elapsed(), ms(450));
+    assert_eq!(start.elapsed(), ms(200));
+    dial(&connector, None).await.unwrap_err();
     sleep(ms(130_000)).await;
     dial(&connector, None).await.unwrap_err();
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_dial_waits_for_its_own_lookup_while_lookups_are_fast_enough() {
-    let (_, connector) = FakeHost::new([DialOutcome::Connects(0)], 900);
+    let (_, connector) = FakeHost::new([DialOutcome::Connects(0)], 2_000);
     for _ in 0..3 {
         let start = Instant::now();
         dial(&connector, None).await.unwrap();
-        assert_eq!(start.elapsed(), ms(900));
+        assert_eq!(start.elapsed(), ms(2_000));
     }
 }
