@@ -85,3 +85,9 @@ async fn a_restore_compresses_a_body_that_is_too_large_or_empty_and_none_beside_
         assert_eq!(restore(&target, &bodies, options).await, 1, "{options}, {bytes} bytes");
     }
 }
+
+#[tokio::test]
+async fn a_one_way_restore_does_not_lose_a_body_that_is_too_large() {
+    let target = EmbeddedBroker::builder().topic("t", 1).max_message_bytes(10_000).start().await.unwrap();
+    assert_eq!(restore(&target, &["x".repeat(20_000)], "--oneway").await, 1);
+}

@@ -142,13 +142,16 @@ impl Worker {
             report.add(&SendEvent::of_transaction(seq, &ended), bytes);
             return ended.is_ok_and(|ended| ended.end.is_ok());
         }
+        // The original of a large message in a backup may have been stored compressed. Only a response shows
+        // whether the broker takes it plain, so it is never sent one-way.
+        if is_copy && self.compression.is_none() && bytes >= Compression::default().min_bytes {
+            let ended = self.send_large_copy(message, options).await;
+            self.report_send(seq, bytes, &ended);
+            return ended.is_ok();
+        }
         match self.mode {
             SendMode::Acknowledged => {
-                let ended = if is_copy {
-                    self.send_copy(message, options).await
-                } else {
-                    self.producer.send_with(message, options).await
-                };
+                let ended = self.producer.send_with(message, options).await;
                 self.report_send(seq, bytes, &ended);
                 ended.is_ok()
             }
@@ -166,12 +169,12 @@ impl Worker {
         }
     }
 
-    /// Sends a message of a backup. Its original may have been stored compressed, so it is compressed if the
-    /// broker may have refused it for its size.
-    async fn send_copy(&self, message: Message, options: SendOptions) -> Result<SendReceipt, SendError> {
-        if self.compression.is_some() || message.body().len() < Compression::default().min_bytes {
-            return self.producer.send_with(message, options).await;
-        }
+    /// Sends a message plain, and again compressed if the broker may have refused it for its size.
+    async fn send_large_copy(
+        &self,
+        message: Message,
+        options: SendOptions,
+    ) -> Result<SendReceipt, SendError> {
         match self.producer.send_with(message.clone(), options.clone()).await {
             Err(error) if may_be_too_large(&error) => {
                 self.compressing_producer.send_with(message, options).await
