@@ -53,8 +53,9 @@ pub(crate) struct CopyArgs {
     pub(super) to_brokers: Vec<String>,
 
     /// Creates what is missing, and changes nothing that exists: the topics at --to-brokers [default: all]
-    /// with the source's total of queues, the --groups there with the source's settings, and --group at the
-    /// source
+    /// with the source's attributes and total of queues (a priority topic: its number at each broker), the
+    /// --groups there with the source's settings, and --group at the source. Warns of each setting that the
+    /// target does not keep
     #[arg(long)]
     pub(super) create: bool,
 
