@@ -29,7 +29,7 @@ pub(super) enum Rule {
     WaitingWorkIsWithdrawn,
     /// The last attempt of a receipt is stored, and a message that fails as `NotSent` or `Refused` is not.
     CertaintyIsTrue,
-    /// No send fails before its deadline.
+    /// No send fails before its deadline, unless its key's broker has been frozen for longer than that.
     NoEarlyEnd,
     /// No send outlasts its deadline.
     NoLateEnd,
@@ -128,6 +128,15 @@ impl Judge<'_> {
             && of_key.any(|it| it.result.is_err() && it.rank < call.rank && it.ended == call.ended)
     }
 
+    /// Whether `call` was refused while its key's broker had been frozen for longer than the timeout.
+    fn meets_long_outage(&self, call: &Call) -> bool {
+        let schedule = self.schedule;
+        let long_outage = schedule.begins() + schedule.timeout..schedule.ends() + schedule.round_trip;
+        (schedule.kind, schedule.trouble) == (Kind::SubmitWithKeys, Trouble::OneFrozen)
+            && call.result.as_ref().is_err_and(|error| error.code_id() == "RMQ-C31")
+            && long_outage.contains(&call.ended)
+    }
+
     fn copies_to_slow_broker(&self, call: &Call) -> bool {
         if let Trouble::Steady(_) = self.schedule.trouble {
             // This rule relies on the timing of small requests, so it does not apply to steady workloads.
@@ -162,7 +171,7 @@ impl Judge<'_> {
 
     fn fails_needlessly(&self, call: &Call) -> bool {
         let Err(error) = &call.result else { return false };
-        if is_paused(error) || self.fails_with_its_key(call) {
+        if is_paused(error) || self.fails_with_its_key(call) || self.meets_long_outage(call) {
             return false;
         }
         let schedule = self.schedule;
@@ -194,7 +203,7 @@ impl Judge<'_> {
 
     fn ends_early(&self, call: &Call) -> bool {
         let Err(error) = &call.result else { return false };
-        if is_paused(error) || self.fails_with_its_key(call) {
+        if is_paused(error) || self.fails_with_its_key(call) || self.meets_long_outage(call) {
             return false;
         }
         call.ended + ROUNDING < self.deadline(call) - LAST_MOMENT
