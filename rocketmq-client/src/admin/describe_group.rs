@@ -70,7 +70,11 @@ impl Admin {
         };
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.targets(&BrokerSelection::All, deadline).await?;
-        let mut brokers = self.fan_out(targets.clone(), deadline, |broker| reader.read(broker, &[])).await;
+        let read = |broker| {
+            let reader = &reader;
+            async move { reader.read(&broker, &[]).await }
+        };
+        let mut brokers = self.fan_out(targets.clone(), deadline, read).await;
         if brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.exists())) {
             return Err(AdminError::GroupNotFound(group.to_owned()));
         }
@@ -107,13 +111,17 @@ impl Admin {
     /// Reads those `brokers` again that have queues of one of the group's topics, but have not listed it. A
     /// broker lists only the topics in which the group has offsets or members there. So a new broker lists
     /// none, and neither does the new owner of a static topic's queue before the next commit.
+    ///
+    /// An ordinary topic that cannot be read only makes the lag incomplete: the group may have left it long
+    /// ago, and the user may have no permission for it. A static topic's queue does have an offset, so a
+    /// failure to read it is the broker's.
     async fn add_unlisted_topics(
         &self,
         reader: &GroupReader,
         brokers: &mut [BrokerOutcome<GroupAtBroker>],
         targets: &[Target],
     ) {
-        let mut unlisted = BTreeMap::<Arc<str>, Vec<String>>::new();
+        let mut unlisted = BTreeMap::<Arc<str>, Unlisted>::new();
         let routes = reader.routes.lock().clone();
         for (topic, route) in &routes {
             let name = self.strip(topic);
@@ -123,15 +131,29 @@ impl Admin {
                     .iter()
                     .find(|it| *it.broker == *owner.name)
                     .and_then(|it| it.result.as_ref().ok());
-                if found.is_some_and(|found| found.queues.iter().all(|it| it.queue.topic() != name)) {
-                    unlisted.entry(owner.name.as_str().into()).or_default().push(topic.clone());
+                if let Some(first) = found.filter(|it| it.queues.iter().all(|it| it.queue.topic() != name)) {
+                    let new = || Unlisted { first: first.clone(), ordinary: Vec::new(), statics: Vec::new() };
+                    let Unlisted { ordinary, statics, .. } =
+                        unlisted.entry(owner.name.as_str().into()).or_insert_with(new);
+                    let topics = if owner.static_queues.is_some() { statics } else { ordinary };
+                    topics.push(topic.clone());
                 }
             }
         }
         let targets = targets.iter().filter(|target| unlisted.contains_key(&target.name)).cloned().collect();
         let read = |broker: BrokerCaller| {
-            let topics = &unlisted[&broker.name];
-            reader.read(broker, topics)
+            let Unlisted { first, ordinary, statics } = &unlisted[&broker.name];
+            async move {
+                let lacks_topics = !ordinary.is_empty();
+                if lacks_topics && let Ok(all) = reader.read(&broker, &[&**ordinary, statics].concat()).await
+                {
+                    return Ok(all);
+                }
+                broker.renew();
+                let found =
+                    if statics.is_empty() { first.clone() } else { reader.read(&broker, statics).await? };
+                Ok(GroupAtBroker { lacks_topics, ..found })
+            }
         };
         for outcome in self.fan_out(targets, RequestDeadline::after(self.timeout), read).await {
             if let Some(known) = brokers.iter_mut().find(|it| it.broker == outcome.broker) {
@@ -168,6 +190,13 @@ impl Admin {
     }
 }
 
+/// The topics that a broker has, but has not listed in its `first` result. The names include the namespace.
+struct Unlisted {
+    first: GroupAtBroker,
+    ordinary: Vec<String>,
+    statics: Vec<String>,
+}
+
 /// The state of one call.
 struct GroupReader {
     /// The group name, including the namespace.
@@ -187,14 +216,14 @@ fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
 
 impl GroupReader {
     /// Includes the `topics`, whose names have the namespace, even if the broker does not list them.
-    async fn read(&self, broker: BrokerCaller, topics: &[String]) -> Result<GroupAtBroker, AdminError> {
+    async fn read(&self, broker: &BrokerCaller, topics: &[String]) -> Result<GroupAtBroker, AdminError> {
         let group = &*self.group;
         let connections = broker.call(&GetConsumerConnections { group }).await?;
-        let members = join_all(connections.connection_set.iter().map(|member| self.ask(&broker, member)));
+        let members = join_all(connections.connection_set.iter().map(|member| self.ask(broker, member)));
         // List all groups, because requesting one group's settings would create the group.
         let (groups, queues, dead_letters, _) = tokio::join!(
             broker.call(&GetAllGroups),
-            self.queues(&broker, connections.subscription_table.keys().chain(topics).collect()),
+            self.queues(broker, connections.subscription_table.keys().chain(topics).collect()),
             broker.count_dead_letters(group),
             members
         );
@@ -214,6 +243,7 @@ impl GroupReader {
             delivered_per_second,
             dead_letters,
             stranded_retries: Ok(Vec::new()),
+            lacks_topics: false,
         })
     }
 

@@ -35,10 +35,10 @@ impl GroupDescription {
 
     /// Whether the sum of the [lags](GroupQueue::lag) of all queues counts every waiting message. It does not
     /// if a broker has failed, a member misses a broker with unread messages, retries are stranded, or the
-    /// group has no offset in a queue that has received messages.
+    /// group has no offset in a queue that has received messages or cannot be read.
     #[must_use]
     pub fn is_lag_complete(&self) -> bool {
-        self.brokers.iter().all(|outcome| outcome.result.is_ok())
+        self.brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.lacks_topics))
             && self.loads().all(|(_, load)| load.missing_brokers.is_empty())
             && self.stranded_retries().next().is_none()
             && self.queues().all(|it| it.committed.is_some() || it.latest <= 0)
@@ -111,7 +111,8 @@ pub struct GroupAtBroker {
     /// The subscriptions that the broker uses for the group, ordered by topic.
     pub subscriptions: Vec<GroupSubscription>,
     /// The broker's queues of the topics for which the group has offsets or subscriptions at any broker,
-    /// including retry topics, ordered by topic and id.
+    /// including retry topics, ordered by topic and id. If the topics without offsets at this broker cannot
+    /// be read, they are left out, and the lag is [incomplete](GroupDescription::is_lag_complete).
     pub queues: Vec<GroupQueue>,
     /// The messages per second that the broker has delivered to the group, over the last minute. It is
     /// updated every 10 s.
@@ -122,6 +123,8 @@ pub struct GroupAtBroker {
     /// The retries that the group's consumers do not read. An error if the retry topics cannot be queried,
     /// for example because the user lacks permission.
     pub stranded_retries: Result<Vec<StrandedRetries>, AdminError>,
+    /// Whether `queues` lacks topics in which the group has no offsets at this broker.
+    pub(super) lacks_topics: bool,
 }
 
 /// The stored dead letters of a consumer group, including those that were resent. `Display` prints one line.

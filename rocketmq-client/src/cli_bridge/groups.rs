@@ -11,13 +11,14 @@ use rocketmq_transport::RequestDeadline;
 use super::protocol::topic_groups::GetTopicGroups;
 use crate::{
     admin::{
-        Admin, AdminError, BrokerOutcome, BrokerSelection, GroupListing, QueueReset, ResetPoint,
+        Admin, AdminError, BrokerOutcome, BrokerSelection, GroupListing, QueueReset, ResetPoint, TopicBroker,
         groups::list,
         outcome::{BrokerCaller, MAX_READS, Target},
         reset::request::{Reset, after_a_change},
     },
     message::queue::MessageQueue,
     protocol::admin::{group_config::GetAllGroups, group_progress::GetConsumeStats},
+    runtime::sync::Mutex,
 };
 
 /// Whether each master of `brokers` has `group`. Unlike [`Admin::groups`], this asks for no members.
@@ -38,6 +39,8 @@ pub struct GroupList {
     pub brokers: Vec<BrokerOutcome<Vec<GroupListing>>>,
     /// By group, the lag at the brokers that have responded. A group without any offsets has no entry.
     pub lags: BTreeMap<String, i64>,
+    /// The groups whose lag could not be read at a broker that has responded, but where they have no offsets.
+    pub incomplete: BTreeSet<String>,
 }
 
 /// At one broker, the lag by group and topic. The names of topics include the namespace.
@@ -67,13 +70,13 @@ pub async fn list_groups(
         };
         let groups = list(&broker, readers.as_ref()).await?;
         // If asked about one topic, the broker would list it even for a group without offsets.
-        let counted = groups.iter().filter(|_| counts_lag).map(|group| (&*group.name, None));
+        let counted = groups.iter().filter(|_| counts_lag).map(|group| &*group.name);
         let mut lags = read_lags(&broker, counted.collect()).await?;
         lags.retain(|(_, listed), _| topic.is_none_or(|topic| listed == topic));
         Ok((groups, lags))
     };
     let mut outcomes = admin.fan_out(targets.clone(), deadline, list).await;
-    add_unlisted_topics(admin, targets, &mut outcomes).await?;
+    let incomplete = add_unlisted_topics(admin, targets, &mut outcomes).await;
     let mut lags = BTreeMap::<String, i64>::new();
     for ((group, _), lag) in outcomes.iter().flat_map(|it| &it.result).flat_map(|(_, lags)| lags) {
         let sum = lags.entry(group.clone()).or_default();
@@ -83,52 +86,85 @@ pub async fn list_groups(
         broker,
         result: result.map(|(groups, _)| groups),
     });
-    Ok(GroupList { brokers: brokers.collect(), lags })
+    Ok(GroupList { brokers: brokers.collect(), lags, incomplete })
 }
 
-/// Adds the lag at each broker that has one of a group's topics, but no offsets of the group in it.
+/// Adds the lag at each broker that has one of a group's topics, but no offsets of the group in it. Returns
+/// the groups for which that has failed. These requests name the topic, so they need a permission for it.
 async fn add_unlisted_topics(
     admin: &Admin,
     mut targets: Vec<Target>,
     outcomes: &mut [BrokerOutcome<(Vec<GroupListing>, Lags)>],
-) -> Result<(), AdminError> {
+) -> BTreeSet<String> {
     let listed = || outcomes.iter().filter_map(|it| Some((&it.broker, &it.result.as_ref().ok()?.1)));
     let all = BTreeSet::from_iter(listed().flat_map(|(_, lags)| lags.keys().cloned()));
     let partial = all.iter().filter(|key| listed().any(|(_, lags)| !lags.contains_key(key)));
     let topics = BTreeSet::from_iter(partial.map(|(_, topic)| topic));
-    let lookups = topics.into_iter().map(|topic| async move {
-        let route = admin.route_if_any(topic, RequestDeadline::after(admin.timeout)).await?;
-        Ok::<_, AdminError>((topic, route))
-    });
-    let routes: BTreeMap<_, _> =
-        stream::iter(Vec::from_iter(lookups)).buffered(MAX_READS).try_collect().await?;
+    let routes = read_routes(admin, topics).await;
+    let mut incomplete = BTreeSet::new();
     let mut unlisted = BTreeMap::<_, Vec<_>>::new();
     for (broker, lags) in listed() {
-        for (group, topic) in all.iter().filter(|key| !lags.contains_key(key)) {
-            if routes[topic].iter().any(|it| *it.name == **broker) {
-                unlisted.entry(Arc::clone(broker)).or_default().push((&**group, Some(&**topic)));
+        for key @ (group, topic) in all.iter().filter(|key| !lags.contains_key(key)) {
+            let Some(route) = routes.get(topic) else {
+                incomplete.insert(group.clone());
+                continue;
+            };
+            if route.iter().any(|it| *it.name == **broker) {
+                unlisted.entry(Arc::clone(broker)).or_default().push(key);
             }
         }
     }
     targets.retain(|target| unlisted.contains_key(&target.name));
     let read = |broker: BrokerCaller| {
-        let wanted = unlisted[&broker.name].clone();
-        async move { read_lags(&broker, wanted).await }
+        let wanted = &unlisted[&broker.name];
+        async move { Ok(read_unlisted(&broker, wanted).await) }
     };
     for added in admin.fan_out(targets, RequestDeadline::after(admin.timeout), read).await {
-        let Some(known) = outcomes.iter_mut().find(|it| it.broker == added.broker) else { continue };
-        match (&mut known.result, added.result) {
-            (Ok((_, lags)), Ok(more)) => lags.extend(more),
-            (known, Err(error)) => *known = Err(error),
-            (Err(_), Ok(_)) => {}
+        let more = added.result.unwrap_or_default();
+        let failed = unlisted[&added.broker].iter().filter(|key| !more.contains_key(**key));
+        incomplete.extend(failed.map(|(group, _)| group.clone()));
+        let known = outcomes.iter_mut().find(|it| it.broker == added.broker);
+        if let Some(BrokerOutcome { result: Ok((_, lags)), .. }) = known {
+            lags.extend(more);
         }
     }
-    Ok(())
+    incomplete
 }
 
-/// Reads the lag of each `wanted` group: in the given topic, or else in those in which it has offsets.
-async fn read_lags(broker: &BrokerCaller, wanted: Vec<(&str, Option<&str>)>) -> Result<Lags, AdminError> {
-    let reads = Vec::from_iter(wanted.into_iter().map(|(group, topic)| lags_of(broker, group, topic)));
+/// The routes of those `topics` whose lookup succeeds. Only a success restarts the timeout, so a silent name
+/// server costs one timeout in all.
+async fn read_routes(admin: &Admin, topics: BTreeSet<&String>) -> BTreeMap<String, Vec<TopicBroker>> {
+    let deadline = &Mutex::new(RequestDeadline::after(admin.timeout));
+    let lookups = Vec::from_iter(topics.into_iter().map(|topic| async move {
+        let until = *deadline.lock();
+        let route = admin.route_if_any(topic, until).await.ok()?;
+        *deadline.lock() = RequestDeadline::after(admin.timeout);
+        Some((topic.clone(), route))
+    }));
+    let routes: Vec<_> = stream::iter(lookups).buffered(MAX_READS).collect().await;
+    routes.into_iter().flatten().collect()
+}
+
+/// Reads the lag of each `wanted` group in its topic. The result lacks those that the broker refuses, and the
+/// rest once it has not responded.
+async fn read_unlisted(broker: &BrokerCaller, wanted: &[&(String, String)]) -> Lags {
+    let reads = Vec::from_iter(wanted.iter().map(|&key @ (group, topic)| async move {
+        let lags = lags_of(broker, group, Some(topic)).await;
+        let lag = lags.map(|lags| Some((key.clone(), lags.get(key).copied().unwrap_or(0))));
+        lag.or_else(AdminError::unless_answered)
+    }));
+    let mut results = stream::iter(reads).buffered(MAX_LAG_READS);
+    let mut lags = Lags::new();
+    while let Some(Ok(lag)) = results.next().await {
+        broker.renew();
+        lags.extend(lag);
+    }
+    lags
+}
+
+/// Reads the lag of each of `groups` in the topics in which it has offsets.
+async fn read_lags(broker: &BrokerCaller, groups: Vec<&str>) -> Result<Lags, AdminError> {
+    let reads = Vec::from_iter(groups.into_iter().map(|group| lags_of(broker, group, None)));
     let lags: Vec<_> = stream::iter(reads).buffered(MAX_LAG_READS).try_collect().await?;
     Ok(lags.into_iter().flatten().collect())
 }

@@ -24,6 +24,7 @@ mod follow;
 mod group;
 mod group_lag;
 mod group_offsets;
+mod group_permissions;
 mod in_flight;
 #[cfg(target_os = "linux")]
 mod input_limits;
@@ -49,6 +50,7 @@ mod restore;
 #[cfg(target_os = "linux")]
 mod round_trips;
 mod saved_files;
+mod scripted_cluster;
 mod stranded;
 mod stub_broker;
 #[cfg(target_os = "linux")]

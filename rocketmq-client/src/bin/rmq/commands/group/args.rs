@@ -37,8 +37,9 @@ pub(crate) enum GroupCommand {
     /// --interval or --watch.
     ///
     /// The total says `at least` if a queue with messages has no offset, a broker has failed or is missing,
-    /// or retries are stranded. In JSON, `lag` is the total, `lag_complete` is then false, and
-    /// `without_offset` counts the messages of the queues without an offset.
+    /// a topic cannot be read at a broker without offsets in it, or retries are stranded. In JSON, `lag` is
+    /// the total, `lag_complete` is then false, and `without_offset` counts the messages of the queues
+    /// without an offset.
     ///
     /// Exit code: 0 printed; 1 the group does not exist, or a broker failed; 2 invalid arguments.
     Describe(DescribeGroupArgs),
@@ -47,7 +48,9 @@ pub(crate) enum GroupCommand {
     /// Members behind a proxy are invisible. --lag takes one more request for each group and broker, four at
     /// a time. It counts from offset 0 in a queue without a committed offset, also at a broker that does not
     /// know the group yet, and can be wrong in a static topic; `rmq group describe` is exact. If a broker
-    /// fails, LAG is `unknown`. JSON then omits `lag`, and has `lag_complete` false.
+    /// fails, LAG is `unknown`. JSON then omits `lag`, and has `lag_complete` false. If a group's topic
+    /// cannot be read at a broker where it has no offsets, its LAG says `at least`. JSON then has that `lag`,
+    /// and `lag_complete` false.
     ///
     /// Exit code: 0 printed; 1 a broker failed; 2 invalid arguments.
     List(ListGroupsArgs),

@@ -30,7 +30,7 @@ struct ListedGroup<'a> {
 }
 
 pub(super) async fn run(args: ListGroupsArgs) -> Result<(), CommandError> {
-    let GroupList { brokers: outcomes, lags } =
+    let GroupList { brokers: outcomes, lags, incomplete } =
         list_groups(&admin(&args.admin.client)?, args.topic.as_deref(), args.lag).await?;
     // Without a broker's share, a lag would look smaller than it is.
     let is_complete = outcomes.iter().all(|outcome| outcome.result.is_ok());
@@ -42,11 +42,15 @@ pub(super) async fn run(args: ListGroupsArgs) -> Result<(), CommandError> {
             entry.members.extend(&group.member_ids);
             entry.brokers.push(broker);
             entry.lag = lags.get(&group.name).copied().filter(|_| is_complete);
-            entry.lag_complete = args.lag.then_some(is_complete);
+            entry.lag_complete = args.lag.then_some(is_complete && !incomplete.contains(&group.name));
         }
     }
     let row = |it: &ListedGroup<'_>| {
-        let lag = args.lag.then(|| if is_complete { optional_cell(it.lag) } else { cell("unknown") });
+        let lag = args.lag.then(|| match it.lag {
+            lag if it.lag_complete == Some(true) => optional_cell(lag),
+            Some(lag) => format!("at least {lag}"),
+            None => cell("unknown"),
+        });
         [cell(it.group), cell(it.members.len())]
             .into_iter()
             .chain(lag)
