@@ -51,6 +51,7 @@ pub async fn track(
     let targets = admin.targets_of_topic(topic, RequestDeadline::after(admin.timeout)).await?;
     let mut search = Search::new(admin, topic, wanted, targets);
     let mut located = Located::in_topic(&mut search).await?;
+    located.mark_removed(&mut search).await;
     let (hidden, readers, traces) = tokio::join!(
         locate::search_system_topics(&search),
         async {
@@ -63,6 +64,7 @@ pub async fn track(
         trace::read(&search, trace_topic),
     );
     located.add_hidden(&mut search, hidden);
+    located.mark_recalled(&mut search).await;
     let readers = search.successes(readers).into_iter().flat_map(|(_, groups)| groups);
     let groups = named.iter().cloned().chain(readers).collect();
 

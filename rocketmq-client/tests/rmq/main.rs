@@ -60,6 +60,7 @@ mod terminal;
 mod tls;
 mod topic;
 mod track;
+mod track_index;
 mod typed_values;
 mod unanswered;
 mod usage;

@@ -45,6 +45,8 @@ pub struct TrackedMessage {
 pub enum Place {
     /// In its topic, where groups can read it.
     Topic,
+    /// The index has it, but its queue does not. The index outlives a deleted topic.
+    Removed,
     Delayed(Due),
     /// It was delayed, and the broker has accepted a recall.
     Recalled,

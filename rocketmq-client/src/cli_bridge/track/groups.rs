@@ -50,7 +50,7 @@ pub(super) async fn add_evidence(
     let stored = Vec::from_iter(stored.map(|(record, _)| record.clone()));
     let mut views = Vec::new();
     // No group can have seen a message that has not reached its topic.
-    if !stored.is_empty() || messages.is_empty() {
+    if messages.is_empty() || messages.iter().any(|(_, place)| has_reached_topic(*place)) {
         let reader = &Reader { search, groups, stored: &stored };
         let outcomes = search.at_brokers(|broker| reader.read_broker(broker)).await;
         views = search.successes(outcomes);
@@ -77,6 +77,7 @@ pub(super) async fn add_evidence(
         let broker = record.queue().broker();
         let position = match views.iter().find(|(name, _)| **name == *broker) {
             _ if place == Place::Missing => Err("the original message was not found".to_owned()),
+            _ if place == Place::Removed => Err("its queue no longer holds the message".to_owned()),
             Some((_, groups)) => groups[index].position(record),
             None => Err(search.silent.get(broker).cloned().unwrap_or_else(|| "its broker has failed".into())),
         };
@@ -85,11 +86,15 @@ pub(super) async fn add_evidence(
     };
     messages.sort_by_key(|(record, _)| record.stored_at());
     let tracked = messages.into_iter().map(|(record, place)| {
-        let groups = groups.iter().enumerate().filter(|_| matches!(place, Place::Topic | Place::Missing));
+        let groups = groups.iter().enumerate().filter(|_| has_reached_topic(place));
         let groups = groups.map(|(index, group)| evidence(&record, place, index, group)).collect();
         TrackedMessage { record, place, groups, deliveries: Vec::new() }
     });
     tracked.collect()
+}
+
+const fn has_reached_topic(place: Place) -> bool {
+    matches!(place, Place::Topic | Place::Removed | Place::Missing)
 }
 
 /// One group at one broker.

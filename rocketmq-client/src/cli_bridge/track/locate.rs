@@ -7,14 +7,16 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use super::{
-    evidence::Place,
-    search::{Records, Search, destination, due},
+    evidence::{Due, Place},
+    search::{Records, Search, TIMER_TOPIC, destination, due},
 };
 use crate::{
     admin::{AdminError, BrokerOutcome, outcome::BrokerCaller},
+    cli_bridge::protocol::first_store_time::GetFirstStoreTime,
     message::{properties::UNIQ_KEY, received::ReceivedMessage},
     protocol::admin::query::KeyKind,
 };
@@ -70,6 +72,69 @@ impl Located {
         Ok(located)
     }
 
+    /// Marks the messages that their queues no longer hold. The index outlives a deleted topic, and a new
+    /// topic of that name uses the same offsets again. A message stays as it is if its broker refuses to
+    /// tell.
+    pub(super) async fn mark_removed(&mut self, search: &mut Search<'_>) {
+        let (messages, topic) = (&self.messages, &*search.admin.qualify(search.topic));
+        let read = |broker: BrokerCaller| async move {
+            // The index returns physical positions, while a static topic's queues have logical ones.
+            let own =
+                messages.iter().filter(|(it, _)| *it.queue().broker() == *broker.name && !broker.is_static);
+            let mut queues = BTreeMap::<_, Vec<_>>::new();
+            for (message, _) in own {
+                queues.entry(message.queue().id().cast_signed()).or_default().push(message);
+            }
+            let broker = &broker;
+            let reads = queues.into_iter().map(|(id, messages)| async move {
+                removed(broker, topic, id, messages).await.map(Some).or_else(AdminError::unless_answered)
+            });
+            let removed = broker.try_all(reads.collect()).await?;
+            Ok(BTreeSet::from_iter(removed.into_iter().flatten().flatten()))
+        };
+        let outcomes = search.at_brokers(read).await;
+        for (broker, log_offsets) in search.successes(outcomes) {
+            self.mark(&broker, Place::Removed, |message| log_offsets.contains(&message.log_offset()));
+        }
+    }
+
+    /// Marks the delayed messages that have been recalled. The record of a recall has the message's id but
+    /// not its keys, so a search by key has missed it.
+    pub(super) async fn mark_recalled(&mut self, search: &mut Search<'_>) {
+        if search.key_kind == KeyKind::Unique {
+            return;
+        }
+        let (messages, shared, topic) = (&self.messages, &*search, &*search.admin.qualify(search.topic));
+        let read = |broker: BrokerCaller| async move {
+            let timers = messages.iter().filter(|(it, place)| {
+                *it.queue().broker() == *broker.name && matches!(place, Place::Delayed(Due::At(_)))
+            });
+            let reads = timers
+                .map(|(it, _)| shared.records_with(&broker, TIMER_TOPIC, it.message_id(), KeyKind::Unique));
+            broker.try_all(reads.collect()).await
+        };
+        let outcomes = shared.at_brokers(read).await;
+        for (broker, searches) in search.successes(outcomes) {
+            for Records { found, gap } in searches {
+                search.failures.extend(gap);
+                for recall in found.iter().filter(|it| is_recall(it) && destination(it) == Some(topic)) {
+                    self.mark(&broker, Place::Recalled, |message| {
+                        message.message_id() == recall.message_id()
+                    });
+                }
+            }
+        }
+    }
+
+    /// Changes the place of the messages at `broker` that `is_meant` selects.
+    fn mark(&mut self, broker: &str, new: Place, is_meant: impl Fn(&ReceivedMessage) -> bool) {
+        for (message, place) in &mut self.messages {
+            if message.queue().broker() == broker && is_meant(message) {
+                *place = new;
+            }
+        }
+    }
+
     /// Adds the messages that [`search_system_topics`] has found, unless they may have reached the topic.
     pub(super) fn add_hidden(&mut self, search: &mut Search<'_>, outcomes: Vec<BrokerOutcome<Records>>) {
         let topic = search.admin.qualify(search.topic);
@@ -92,6 +157,26 @@ impl Located {
     }
 }
 
+/// The log offsets of those `messages` of one queue that it no longer holds. `topic` includes the namespace.
+///
+/// A queue loses messages only from its start, so it holds all that are not older than its first one. Unlike
+/// a pull of each message, asking for that time takes one request, and no permission to read the topic.
+async fn removed(
+    broker: &BrokerCaller,
+    topic: &str,
+    queue_id: i32,
+    mut messages: Vec<&ReceivedMessage>,
+) -> Result<Vec<i64>, AdminError> {
+    if let Some(first_ms) = broker.call(&GetFirstStoreTime { topic, queue_id }).await? {
+        let first = Duration::from_millis(first_ms);
+        messages.retain(|it| it.stored_at().duration_since(UNIX_EPOCH).is_ok_and(|stored| stored < first));
+    } else {
+        let end = broker.end(topic, queue_id).await?;
+        messages.retain(|it| it.queue_offset() >= end);
+    }
+    Ok(messages.into_iter().map(ReceivedMessage::log_offset).collect())
+}
+
 /// Searches the topics of delayed messages and of transactions at each broker.
 pub(super) async fn search_system_topics(search: &Search<'_>) -> Vec<BrokerOutcome<Records>> {
     let read = |broker: BrokerCaller| async move {
@@ -111,7 +196,7 @@ pub(super) async fn search_system_topics(search: &Search<'_>) -> Vec<BrokerOutco
 /// shows it. Each check of a transaction and each roll of a timer adds a record.
 fn place(records: &[&ReceivedMessage]) -> Option<(ReceivedMessage, Place)> {
     let (recalls, records): (Vec<&ReceivedMessage>, Vec<_>) =
-        records.iter().partition(|record| record.property(RECALL).is_some());
+        records.iter().partition(|record| is_recall(record));
     let latest = records.into_iter().max_by_key(|record| record.log_offset())?;
     let place = match latest.queue().topic() {
         HALF_TOPIC => Place::Uncommitted,
@@ -120,6 +205,10 @@ fn place(records: &[&ReceivedMessage]) -> Option<(ReceivedMessage, Place)> {
         _ => Place::Delayed(due(latest)?),
     };
     Some((latest.clone(), place))
+}
+
+fn is_recall(record: &ReceivedMessage) -> bool {
+    record.property(RECALL).is_some()
 }
 
 const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";

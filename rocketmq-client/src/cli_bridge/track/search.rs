@@ -82,7 +82,18 @@ impl<'a> Search<'a> {
 
     /// Searches `topic` at `broker`. Fails only if the broker does not respond.
     pub(super) async fn records(&self, broker: &BrokerCaller, topic: &str) -> Result<Records, AdminError> {
-        let found = broker.search_now(topic, &self.key, self.key_kind, self.are_small).await;
+        self.records_with(broker, topic, &self.key, self.key_kind).await
+    }
+
+    /// As [`records`](Self::records), for another key.
+    pub(super) async fn records_with(
+        &self,
+        broker: &BrokerCaller,
+        topic: &str,
+        key: &str,
+        key_kind: KeyKind,
+    ) -> Result<Records, AdminError> {
+        let found = broker.search_now(topic, key, key_kind, self.are_small).await;
         broker.renew();
         match found {
             Ok(found) => Ok(Records::new(found, &broker.name, topic)),
@@ -147,4 +158,4 @@ pub(super) fn due(record: &ReceivedMessage) -> Option<Due> {
 }
 
 /// The topic in which messages with a delivery time wait (`TimerMessageStore`).
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+pub(super) const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";

@@ -47,14 +47,15 @@ pub(crate) enum MessageCommand {
     /// appears only after the invisible time. Only trace records show a handler's result, and they are
     /// listed if the consumers write any.
     ///
-    /// Everything is found through the index of the topic's masters, which returns up to 32 copies of an
-    /// id, or 64 matches of a key. That includes a message that is delayed, recalled, uncommitted, or
-    /// discarded after the last transaction check. A recall is found only by id. A broker that has left
-    /// the route is not searched.
+    /// Everything is found through the index of the topic's masters, which returns up to 32 copies of
+    /// an id, or 64 matches of a key. That includes a message that is delayed, recalled, uncommitted,
+    /// or discarded after the last transaction check. The index outlives a deleted topic, so a message
+    /// that is older than the first one in its queue counts as removed, and no offset gives it a state.
+    /// A broker that has left the route is not searched.
     ///
-    /// JSON output has one line per message. Its `place` is topic, delayed, recalled, uncommitted,
-    /// discarded, or missing if only a retry or a dead letter is left. Each entry of `groups` has a
-    /// `state`, which is spelt dead_letter for a dead letter, and `trace` lists the deliveries.
+    /// JSON output has one line per message. Its `place` is topic, removed, delayed, recalled,
+    /// uncommitted, discarded, or missing if only a retry or a dead letter is left. Each entry of `groups`
+    /// has a `state`, which is spelt dead_letter for a dead letter, and `trace` lists the deliveries.
     ///
     /// Exit code: 0 tracked; 1 not found, or the result is incomplete; 2 invalid arguments.
     #[command(verbatim_doc_comment)]

@@ -92,6 +92,7 @@ fn whereabouts(TrackedMessage { record, place: found, .. }: &TrackedMessage) -> 
     let stored = time(record.stored_at());
     let sentence = match found {
         Place::Topic => format!("stored at {stored} in {}", place(record.queue(), record.queue_offset())),
+        Place::Removed => format!("was stored at {stored} in {broker}, but is no longer stored in its queue"),
         Place::Delayed(due) => format!("delayed at {broker} since {stored}, {}", when(*due)),
         Place::Recalled => format!("was delayed at {broker}, and has been recalled"),
         Place::Uncommitted => {
@@ -120,6 +121,7 @@ fn message_json(message: &TrackedMessage, topic: &str) -> Value {
     let TrackedMessage { record, place, groups, deliveries } = message;
     let (name, due) = match place {
         Place::Topic => ("topic", None),
+        Place::Removed => ("removed", None),
         Place::Delayed(due) => ("delayed", Some(*due)),
         Place::Recalled => ("recalled", None),
         Place::Uncommitted => ("uncommitted", None),
@@ -131,7 +133,7 @@ fn message_json(message: &TrackedMessage, topic: &str) -> Value {
         Some(Due::Level(level)) => (None, Some(level)),
         None => (None, None),
     };
-    // The position of any other record is one in a system or retry topic.
+    // The position of any other record is outdated, or one in a system or retry topic.
     let original = (*place == Place::Topic).then_some(record);
     json!({
         "msg_id": record.message_id(),
