@@ -162,8 +162,8 @@ impl HealthMonitor {
         (self.last_response(broker) <= Some(silence.since)).then_some(silence)
     }
 
-    /// Lets a send dial a silent `broker` without the transport's backoff, and allows `grace` for its response.
-    /// An open connection needs neither, since it shows a recovery at once.
+    /// Lets a send dial a silent `broker` without the transport's backoff, and allows `grace` for its
+    /// response. An open connection needs neither, since it shows a recovery at once.
     pub(crate) fn expect_dial(&self, broker: &BrokerAddress, grace: Duration, now: Instant) {
         if self.0.transport.generation(&broker.peer).is_none() {
             self.0.transport.shorten_backoff(&broker.peer);
