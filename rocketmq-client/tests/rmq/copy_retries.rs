@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use crate::{
     copy_groups::{commit, committed, fill, move_line, one_queue},
     orders::{clear_faults, client, set_fault},
-    process::{PATIENCE, RunningProcess, rmq},
+    process::{PATIENCE, RunningProcess, rmq, until},
 };
 
 /// Stores `count` messages in `topic`, and lets a member of `group` fail each once.
@@ -194,4 +194,23 @@ async fn retries_that_were_copied_as_a_topic_are_not_copied_again() {
     assert_eq!(rmq(&format!("{line} --groups billing")).await.code, Some(0));
     assert_eq!(target.stored_count("%RETRY%billing"), 2);
     assert_eq!(committed(&target, "billing", "%RETRY%billing").await, [0]);
+}
+
+#[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
+#[tokio::test]
+async fn an_interrupt_leaves_no_due_retry_behind() {
+    const RETRIES: &str = "%RETRY%billing_t";
+    let (source, target) = (one_queue().await, one_queue().await);
+    fail_with_pop(&source, "billing", 100, Duration::from_millis(10)).await;
+    source.wait_for_stored(RETRIES, 100, PATIENCE).await.unwrap();
+    let line = move_line(&source, &target);
+    assert_eq!(rmq(&line).await.code, Some(0));
+    set_fault(&target, "code=310,delay=300");
+    let running = RunningProcess::start(&format!("{line} --groups billing --follow"));
+    until(|| target.stored_count(RETRIES) > 0).await;
+    running.signal("INT").await;
+    clear_faults(&target);
+    let (code, err) = running.end().await;
+    assert_eq!((code, target.stored_count(RETRIES)), (Some(0), source.stored_count(RETRIES)), "{err}");
 }

@@ -90,7 +90,7 @@ async fn copy_and_move<'a>(
     let copied = {
         let follow_retries = async {
             let Some(retries) = &followed else { return Ok(()) };
-            retries.follow(&turns.stop, &turns.bar, &mut moved.retries).await
+            retries.follow(&turns.stop, &interrupt, &turns.bar, &mut moved.retries).await
         };
         let mut copying = pin!(async {
             let (first, added, retries) =

@@ -1,24 +1,23 @@
 //! Moves the retries of the groups.
 //!
 //! `topics` finds the queues of their retry topics, and `transfer` copies the retries of one queue.
-//! `arrivals` reads the retry topics of the target, and sets the groups' offsets there.
+//! `arrivals` reads the retry topics of the target, and sets the groups' offsets there. `follow` copies the
+//! retries that come due after the groups have moved.
 //!
 //! The run that moves the groups copies each retry that a group has not consumed and the target lacks. The
 //! copy's own group records how far it has come, and `--follow` continues from there. The offsets of the
 //! moved groups stay as they are, so that their services can go back to the source.
 
 mod arrivals;
+mod follow;
 mod topics;
 mod transfer;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
-use indicatif::ProgressBar;
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::Excerpt;
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use self::{
     arrivals::{Arrivals, RetryOffsets},
@@ -63,7 +62,7 @@ impl<'a> Retries<'a> {
         let mut arrivals = Arrivals::read(&self.topics, &transfers).await;
         let copy = async |transfer: &Transfer<'a>| {
             let selection = arrivals.copies_for(transfer).map(Selection::Lacking)?;
-            Ok(transfer.run(&self.topics, self.args, selection, &CancellationToken::new()).await)
+            Ok(transfer.run(&self.topics, self.args, selection).await)
         };
         let outcomes: Vec<Result<_, String>> =
             stream::iter(&transfers).map(copy).buffered(MAX_READERS).collect().await;
@@ -83,47 +82,6 @@ impl<'a> Retries<'a> {
                 .accept(&[(None, problem)].into(), "no group was moved: ")
                 .map(|()| RetryOffsets::default()),
         }
-    }
-
-    /// Copies the retries that come due, and adds them to `count`, until `stop` is cancelled. A failure is
-    /// reported and tried again, so that it does not hold up the topics. Fails if one is left at the end.
-    pub(super) async fn follow(
-        &self,
-        stop: &CancellationToken,
-        bar: &ProgressBar,
-        count: &mut u64,
-    ) -> Result<(), CommandError> {
-        let warn = |problem: &str| bar.suspend(|| stderr::print(&format!("warning: {problem}")));
-        // The ends of the queues that need no work until they grow.
-        let mut finished = BTreeMap::new();
-        let mut reported = Problems::new();
-        loop {
-            let mut problems = Problems::new();
-            let prepare = async {
-                let queues = self.find([].iter(), &mut problems).await;
-                let pause = TIME_PER_QUEUE.saturating_mul(queues.len().try_into().unwrap_or(u32::MAX));
-                (self.prepare(queues, &finished, &mut problems).await, pause.max(MIN_PAUSE))
-            };
-            let Some((transfers, pause)) = stop.run_until_cancelled(prepare).await else { break };
-            let outcomes =
-                stream::iter(&transfers).map(|it| it.run(&self.topics, self.args, Selection::New, stop));
-            for (transfer, outcome) in
-                transfers.iter().zip(outcomes.buffered(MAX_READERS).collect::<Vec<_>>().await)
-            {
-                *count += outcome.count();
-                outcome.left_out.as_deref().inspect(|problem| warn(problem));
-                match outcome.failure {
-                    Some(problem) => _ = problems.insert(Some(transfer.name().clone()), problem),
-                    None => _ = finished.insert(transfer.name().clone(), transfer.end),
-                }
-            }
-            problems.iter().filter(|(queue, _)| !reported.contains_key(queue)).for_each(|(_, it)| warn(it));
-            reported = problems;
-            if stop.run_until_cancelled(sleep(pause)).await.is_none() {
-                break;
-            }
-        }
-        self.accept(&reported, "")
     }
 
     async fn find(
@@ -180,7 +138,3 @@ impl<'a> Retries<'a> {
         Err(CommandError::failed(format_args!("{prefix}{first}{more}; --abandon-retries leaves them behind")))
     }
 }
-
-/// The pause between two searches for new retries grows with the number of queues, to limit their load.
-const MIN_PAUSE: Duration = Duration::from_secs(2);
-const TIME_PER_QUEUE: Duration = Duration::from_millis(10);

@@ -8,7 +8,6 @@ use rocketmq_client::{
     cli_bridge::retry_queue::{RetryQueue, UnreadRetries, lacks_group},
 };
 use rocketmq_transport::Excerpt;
-use tokio_util::sync::CancellationToken;
 
 use super::topics::{RetryTopics, SourceQueue, User};
 use crate::commands::copy::{args::CopyArgs, origin::Origin, readers::headers};
@@ -87,17 +86,16 @@ impl<'a> Transfer<'a> {
         self.users.iter().map(|(_, unread)| unread.offsets.start).min().unwrap_or(self.end)
     }
 
-    /// Copies the selected retries. Once `stop` is cancelled, it ends after the current page.
+    /// Copies the selected retries.
     pub(super) async fn run(
         &self,
         topics: &RetryTopics<'a>,
         args: &CopyArgs,
         selection: Selection<'_>,
-        stop: &CancellationToken,
     ) -> Outcome {
         let mut run = Run { transfer: self, topics, args, selection, outcome: Outcome::default() };
         if self.start() < self.end
-            && let Err(reason) = run.copy_pages(stop).await
+            && let Err(reason) = run.copy_pages().await
         {
             let queue = Excerpt::text(self.name());
             run.outcome.failure =
@@ -117,7 +115,7 @@ struct Run<'r, 'a> {
 }
 
 impl<'a> Run<'_, 'a> {
-    async fn copy_pages(&mut self, stop: &CancellationToken) -> Result<(), String> {
+    async fn copy_pages(&mut self) -> Result<(), String> {
         let Transfer { queue, end, .. } = self.transfer;
         let group = &self.args.group;
         let at_source = |error| format!("the source: {error}");
@@ -130,7 +128,7 @@ impl<'a> Run<'_, 'a> {
             // Each poll tries a failed retry again, and would repeat those that were stored after it.
             concurrency = 1;
         }
-        while next < *end && !stop.is_cancelled() {
+        while next < *end {
             let page = queue.page(next).await.map_err(at_source)?;
             let retries = Vec::from_iter(headers(&page).filter(|(offset, _)| offset < end));
             let copied = self.copy_retries(&retries, concurrency).await;
