@@ -214,3 +214,31 @@ async fn an_interrupt_leaves_no_due_retry_behind() {
     let (code, err) = running.end().await;
     assert_eq!((code, target.stored_count(RETRIES)), (Some(0), source.stored_count(RETRIES)), "{err}");
 }
+
+/// A cluster with the topics `t` and `u`, in which the retries of members are due at once.
+async fn two_topics() -> EmbeddedBroker {
+    let builder = EmbeddedBroker::builder().topic("t", 1).topic("u", 1).delay_levels([Duration::ZERO]);
+    builder.start().await.expect("free ports")
+}
+
+#[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
+#[tokio::test]
+async fn a_following_copy_takes_the_retries_that_an_earlier_run_has_left_out() {
+    const RETRIES: &str = "%RETRY%billing";
+    let (source, target) = (two_topics().await, two_topics().await);
+    fail_as_member(&source, "billing", "u", 3).await;
+    commit(&source, "billing", "t", &[0]).await;
+    let line = format!("{} --groups billing", move_line(&source, &target));
+    assert_eq!(rmq(&format!("{line} --abandon-retries")).await.code, Some(0));
+    assert_eq!(committed(&source, "mover", RETRIES).await, [3]);
+    // The second run repeats none of them.
+    for count in [4, 5] {
+        let running = RunningProcess::start(&format!("{line} -t u --follow"));
+        fill(&source, "u", &[1]).await;
+        until(|| target.stored_count("u") == count).await;
+        running.signal("INT").await;
+        assert_eq!(running.end().await.0, Some(0));
+        assert_eq!(target.stored_count(RETRIES), 3);
+    }
+}

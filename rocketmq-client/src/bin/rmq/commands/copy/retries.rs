@@ -4,8 +4,8 @@
 //! `arrivals` reads the retry topics of the target, and sets the groups' offsets there. `follow` copies the
 //! retries that come due after the groups have moved.
 //!
-//! The run that moves the groups copies each retry that a group has not consumed and the target lacks. The
-//! copy's own group records how far it has come, and `--follow` continues from there. The offsets of the
+//! The run that moves the groups copies each retry that a group has not consumed and the target lacks. So
+//! does `--follow` at first. It then continues from the offsets of the copy's own group. The offsets of the
 //! moved groups stay as they are, so that their services can go back to the source.
 
 mod arrivals;

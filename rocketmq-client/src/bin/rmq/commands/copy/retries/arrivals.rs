@@ -87,6 +87,11 @@ impl<'a> Arrivals<'a> {
         }
     }
 
+    /// Counts the copies of `originals` as present, although they may not have reached their queues yet.
+    pub(super) fn assume(&mut self, originals: &[OriginalKey]) {
+        self.copies.extend(originals.iter().cloned());
+    }
+
     /// Notes the number of copies that were `stored` for each queue.
     pub(super) fn expect(&mut self, stored: &BTreeMap<MessageQueue, i64>) {
         for (name, count) in stored {

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Problems, Retries,
-    transfer::{Selection, Transfer},
+    arrivals::Arrivals,
+    transfer::{OriginalKey, Outcome, Selection, Transfer},
 };
 use crate::{commands::copy::cluster::MAX_READERS, error::CommandError, output::stderr};
 
@@ -19,8 +20,8 @@ use crate::{commands::copy::cluster::MAX_READERS, error::CommandError, output::s
 struct Progress {
     /// The ends of the queues that need no work until they grow.
     finished: BTreeMap<MessageQueue, i64>,
-    /// The number of copies.
-    count: u64,
+    /// The originals of the copies that this run has stored.
+    copied: Vec<OriginalKey>,
 }
 
 /// The work that one pass has found.
@@ -59,7 +60,7 @@ impl<'a> Retries<'a> {
             print("note: copying the retries that are due; a second Ctrl-C exits immediately");
             reported = self.copy(self.find_work(&progress).await, &mut progress).await;
         }
-        *count += progress.count;
+        *count += progress.copied.len() as u64;
         self.accept(&reported, "")
     }
 
@@ -74,11 +75,27 @@ impl<'a> Retries<'a> {
     /// Does the work of `pass`, and returns why retries were not copied.
     async fn copy(&self, pass: Pass<'a>, progress: &mut Progress) -> Problems {
         let Pass { transfers, mut problems, .. } = pass;
-        let outcomes = stream::iter(&transfers).map(|it| it.run(&self.topics, self.args, Selection::New));
-        for (transfer, outcome) in
-            transfers.iter().zip(outcomes.buffered(MAX_READERS).collect::<Vec<_>>().await)
-        {
-            progress.count += outcome.count();
+        // In a queue that this run has not finished yet, the copy's group may have passed retries for which
+        // an earlier run had no place. So only the target can tell which ones it lacks.
+        let (known, unknown): (Vec<_>, Vec<_>) =
+            transfers.into_iter().partition(|it| progress.finished.contains_key(it.name()));
+        let mut arrivals = Arrivals::read(&self.topics, &unknown).await;
+        if !unknown.is_empty() {
+            arrivals.assume(&progress.copied);
+        }
+        let lacking = unknown.iter().map(|it| (it, arrivals.copies_for(it).map(Selection::Lacking)));
+        let work = known.iter().map(|it| (it, Ok(Selection::New))).chain(lacking);
+        let mut outcomes = stream::iter(work)
+            .map(|(transfer, selection)| async move {
+                let outcome = match selection {
+                    Ok(selection) => transfer.run(&self.topics, self.args, selection).await,
+                    Err(problem) => Outcome { failure: Some(problem), ..Outcome::default() },
+                };
+                (transfer, outcome)
+            })
+            .buffer_unordered(MAX_READERS);
+        while let Some((transfer, outcome)) = outcomes.next().await {
+            progress.copied.extend(outcome.originals);
             outcome.left_out.inspect(|problem| stderr::print(&format!("warning: {problem}")));
             match outcome.failure {
                 Some(problem) => _ = problems.insert(Some(transfer.name().clone()), problem),

@@ -40,6 +40,8 @@ pub(super) enum Selection<'a> {
 pub(super) struct Outcome {
     /// The number of copies in each queue of the target.
     pub(super) stored: BTreeMap<MessageQueue, i64>,
+    /// The originals of those copies.
+    pub(super) originals: Vec<OriginalKey>,
     /// Describes a retry that this run has no place for, and that the copy's group has passed.
     pub(super) left_out: Option<String>,
     /// Why the transfer has stopped before the end of the queue.
@@ -56,8 +58,8 @@ impl Outcome {
 enum Step {
     /// It needs no copy.
     Passed,
-    /// Its copy is in this queue.
-    Stored(MessageQueue),
+    /// The copy of this original is in this queue.
+    Stored(OriginalKey, MessageQueue),
     /// It has no place at the target, for this reason.
     LeftOut(String),
 }
@@ -158,7 +160,10 @@ impl<'a> Run<'_, 'a> {
             for ((offset, _), step) in chunk.iter().zip(steps) {
                 match step {
                     Ok(Step::Passed) => {}
-                    Ok(Step::Stored(queue)) => *self.outcome.stored.entry(queue).or_default() += 1,
+                    Ok(Step::Stored(original, queue)) => {
+                        self.outcome.originals.push(original);
+                        *self.outcome.stored.entry(queue).or_default() += 1;
+                    }
                     Ok(Step::LeftOut(reason)) => {
                         let queue = Excerpt::text(self.transfer.name());
                         self.outcome.left_out = Some(format!("retries still wait in {queue}, but {reason}"));
@@ -193,14 +198,13 @@ impl<'a> Run<'_, 'a> {
             return Ok(Step::LeftOut("the group has the same retry topic at the target".to_owned()));
         }
         self.store(&target, user, retry, topic.to.name, &origin.to_string()).await.map_err(at_target)?;
-        let is_first =
-            matches!(self.selection, Selection::New) && !self.outcome.stored.contains_key(target.name());
+        let is_first = self.args.follow && !self.outcome.stored.contains_key(target.name());
         if is_first && user.pop_topic.is_some() && matches!(target.committed(user.group).await, Ok(None)) {
             // A broker gives the group this offset when it creates the topic for a retry of its own. Without
             // one, POP at older brokers may start at the end. A failure is made up for with a later retry.
             drop(target.commit(user.group, 0).await);
         }
-        Ok(Step::Stored(target.name().clone()))
+        Ok(Step::Stored(key_of(&origin), target.name().clone()))
     }
 
     async fn store(
