@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{EmbeddedBroker, FaultSite, MessageFilter, QueuePosition, StartPosition};
+use rocketmq_client::{EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition, StartPosition};
 use tokio::time::timeout;
 
 use crate::{
@@ -241,4 +241,26 @@ async fn a_following_copy_takes_the_retries_that_an_earlier_run_has_left_out() {
         assert_eq!(running.end().await.0, Some(0));
         assert_eq!(target.stored_count(RETRIES), 3);
     }
+}
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn a_later_move_accepts_the_groups_retry_offset_unless_it_skips_a_copy() {
+    const RETRIES: &str = "%RETRY%billing";
+    let (source, target) = (two_topics().await, two_topics().await);
+    fail_as_member(&source, "billing", "t", 1).await;
+    commit(&source, "billing", "u", &[0]).await;
+    let line = format!("{} --groups billing", move_line(&source, &target));
+    assert_eq!(rmq(&line).await.code, Some(0));
+    // At the target, the group consumes the copy and a retry of its own.
+    let producer = client(&target).producer("shop").timeout(PATIENCE).build().unwrap();
+    producer.send(Message::new(RETRIES, "own")).await.unwrap();
+    commit(&target, "billing", RETRIES, &[2]).await;
+
+    let ended = rmq(&line.replace("-t t", "-t u")).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert_eq!(committed(&target, "billing", RETRIES).await, [2]);
+    // For a move of `t`, the same offset skips a copy.
+    let ended = rmq(&line).await;
+    assert!(ended.code == Some(1) && ended.err.contains("has 2 instead of 0 in %RETRY%"), "{ended:?}");
 }

@@ -64,7 +64,8 @@ pub(crate) struct CopyArgs {
     ///
     /// In each queue of the topics that a group reads, its offset is set to the first message that is not
     /// provably a copy of one that it has consumed. Its offsets at the source stay as they are. So does an
-    /// offset that the target already has; if that differs, the exit code is 1.
+    /// offset that the target already has; if that differs, the exit code is 1. In a retry topic, it may
+    /// differ as long as it skips no retry of the copied topics.
     ///
     /// The group's retries for the copied topics move with it, and keep their attempts. A retry can be read
     /// only once it is due, so run the same command with --follow afterwards. That run copies the topics and

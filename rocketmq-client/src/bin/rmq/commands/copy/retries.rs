@@ -69,7 +69,7 @@ impl<'a> Retries<'a> {
         for (transfer, outcome) in transfers.iter().zip(outcomes) {
             let problem = outcome.map_or_else(Some, |outcome| {
                 *count += outcome.count();
-                arrivals.expect(&outcome.stored);
+                arrivals.expect(&outcome);
                 outcome.failure.or(outcome.left_out)
             });
             problems.extend(problem.map(|problem| (Some(transfer.name().clone()), problem)));

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     topics::RetryTopics,
-    transfer::{OriginalKey, Transfer, key_of},
+    transfer::{OriginalKey, Outcome, Transfer, key_of},
 };
 use crate::{
     commands::copy::{
@@ -29,12 +29,18 @@ pub(super) struct Arrivals<'a> {
     queues: BTreeMap<MessageQueue, TargetQueue<'a>>,
     /// The originals of the copies in them.
     copies: BTreeSet<OriginalKey>,
+    /// Those of them that belong to this run: they are unconsumed, and their topics are copied.
+    needed: BTreeSet<OriginalKey>,
     /// For a queue of the source, why one of the queues for its copies could not be read.
     failures: BTreeMap<MessageQueue, String>,
 }
 
 struct TargetQueue<'a> {
     queue: RetryQueue<'a>,
+    /// The offsets and the originals of the copies that it had before this run.
+    copies: Vec<(i64, OriginalKey)>,
+    /// Where it ended before this run.
+    old_end: i64,
     /// Where it ends once the copies of this run have arrived.
     end: i64,
     /// The groups that read it, each with the index of a transfer and of its user there.
@@ -49,23 +55,32 @@ impl<'a> Arrivals<'a> {
             for (position, (user, _)) in transfer.users.iter().enumerate() {
                 for queue in topics.target_queues(*user) {
                     let name = queue.name().clone();
-                    let target =
-                        queues.entry(name).or_insert(TargetQueue { queue, end: 0, users: Vec::new() });
+                    let target = queues.entry(name).or_insert(TargetQueue {
+                        queue,
+                        copies: Vec::new(),
+                        old_end: 0,
+                        end: 0,
+                        users: Vec::new(),
+                    });
                     target.users.push((index, position));
                 }
             }
         }
         let read = async |mut target: TargetQueue<'a>| (target.read(transfers).await, target);
         let mut reads = stream::iter(queues.into_values()).map(read).buffered(MAX_READERS);
-        let mut arrivals =
-            Self { queues: BTreeMap::new(), copies: BTreeSet::new(), failures: BTreeMap::new() };
-        while let Some((copies, target)) = reads.next().await {
-            match copies {
-                Ok(Some(copies)) => {
-                    arrivals.copies.extend(copies);
+        let mut arrivals = Self {
+            queues: BTreeMap::new(),
+            copies: BTreeSet::new(),
+            needed: BTreeSet::new(),
+            failures: BTreeMap::new(),
+        };
+        while let Some((is_read, target)) = reads.next().await {
+            match is_read {
+                Ok(true) => {
+                    arrivals.copies.extend(target.copies.iter().map(|(_, original)| original.clone()));
                     arrivals.queues.insert(target.queue.name().clone(), target);
                 }
-                Ok(None) => {}
+                Ok(false) => {}
                 Err(error) => arrivals.failures.extend(target.users.iter().map(|(index, _)| {
                     let source = transfers[*index].name();
                     let queue = Excerpt::text(source);
@@ -92,9 +107,10 @@ impl<'a> Arrivals<'a> {
         self.copies.extend(originals.iter().cloned());
     }
 
-    /// Notes the number of copies that were `stored` for each queue.
-    pub(super) fn expect(&mut self, stored: &BTreeMap<MessageQueue, i64>) {
-        for (name, count) in stored {
+    /// Notes the copies that a transfer has stored or found.
+    pub(super) fn expect(&mut self, outcome: &Outcome) {
+        self.needed.extend(outcome.present.iter().cloned());
+        for (name, count) in &outcome.stored {
             if let Some(target) = self.queues.get_mut(name) {
                 target.end += count;
             }
@@ -122,10 +138,12 @@ impl<'a> Arrivals<'a> {
             }
             let offsets =
                 translate(&originals, &mut &target.queue, end, &Vec::from_iter(groups.values())).await?;
-            let offset = |(group, offset)| {
-                (target.queue.clone(), GroupOffset::new(group, target.queue.name(), offset, end))
+            let offset = |((group, committed), offset)| RetryOffset {
+                queue: target.queue.clone(),
+                translated: GroupOffset::new(group, target.queue.name(), offset, end),
+                limit: target.first_needed(&self.needed, &committed),
             };
-            Ok::<_, AdminError>(Vec::from_iter(groups.into_keys().zip(offsets).map(offset)))
+            Ok::<_, AdminError>(Vec::from_iter(groups.into_iter().zip(offsets).map(offset)))
         };
         let used = self.queues.into_values().filter(|target| target.end > 0);
         let offsets = stream::iter(used).map(translate_queue).buffered(MAX_READERS).try_concat().await;
@@ -136,23 +154,36 @@ impl<'a> Arrivals<'a> {
 }
 
 impl TargetQueue<'_> {
-    /// Notes the end, and returns the originals of the copies. `None` if the queue is one of the source's, as
-    /// in a copy within one cluster.
-    async fn read(&mut self, transfers: &[Transfer<'_>]) -> Result<Option<Vec<OriginalKey>>, AdminError> {
+    /// Notes the end and the copies. Returns `false` instead if the queue is one of the source's, as in a
+    /// copy within one cluster.
+    async fn read(&mut self, transfers: &[Transfer<'_>]) -> Result<bool, AdminError> {
         for (index, _) in &self.users {
             if transfers[*index].queue.shares_topic_with(&self.queue).await? {
-                return Ok(None);
+                return Ok(false);
             }
         }
         self.end = self.queue.end().await?;
-        let mut copies = Vec::new();
+        self.old_end = self.end;
         let mut next = 0;
         while next < self.end {
             let page = ReadTarget::page(&mut &self.queue, next).await?;
-            copies.extend(page.iter().filter_map(|(_, origin)| origin.as_ref().map(key_of)));
+            self.copies.extend(page.iter().filter_map(|(offset, it)| Some((*offset, key_of(it.as_ref()?)))));
             next = page.last().map_or(self.end, |(last, _)| last + 1);
         }
-        Ok(Some(copies))
+        Ok(true)
+    }
+
+    /// The first offset that can have a copy for a group which has `committed` at the source: one of the
+    /// `needed` originals, or a copy of this run.
+    fn first_needed(&self, needed: &BTreeSet<OriginalKey>, committed: &Committed) -> i64 {
+        let is_needed = |original: &OriginalKey| {
+            let (queue, offset, _) = original;
+            needed.contains(original) && committed.get(queue).is_some_and(|start| offset >= start)
+        };
+        self.copies
+            .iter()
+            .find(|(_, original)| is_needed(original))
+            .map_or(self.old_end, |(offset, _)| *offset)
     }
 
     /// The end of the queue once the copies have arrived, or at the `deadline`. Copies that arrive later are
@@ -170,7 +201,15 @@ impl TargetQueue<'_> {
 
 /// The offsets that the groups get in the retry queues of the target.
 #[derive(Default)]
-pub(in crate::commands::copy) struct RetryOffsets<'a>(Vec<(RetryQueue<'a>, GroupOffset)>);
+pub(in crate::commands::copy) struct RetryOffsets<'a>(Vec<RetryOffset<'a>>);
+
+struct RetryOffset<'a> {
+    queue: RetryQueue<'a>,
+    translated: GroupOffset,
+    /// An existing offset up to this one is as good as the translated one. It passes only the target's own
+    /// retries, and those of topics that were moved earlier.
+    limit: i64,
+}
 
 impl RetryOffsets<'_> {
     /// Commits those that the groups lack, and adds each to `done` that the target has confirmed or already
@@ -179,10 +218,15 @@ impl RetryOffsets<'_> {
         self,
         done: &mut Vec<GroupOffset>,
     ) -> Result<(), CommandError> {
-        let commit = async |(queue, mut offset): (RetryQueue<'_>, GroupOffset)| {
+        let commit = async |RetryOffset { queue, translated: mut offset, limit }: RetryOffset<'_>| {
             offset.existing = queue.committed(&offset.group).await?;
-            if offset.existing.is_none() {
-                queue.commit(&offset.group, offset.offset).await?;
+            match offset.existing {
+                None => queue.commit(&offset.group, offset.offset).await?,
+                Some(existing) if existing <= limit => {
+                    offset.waiting += offset.offset - existing;
+                    offset.offset = existing;
+                }
+                Some(_) => {}
             }
             Ok::<_, AdminError>(offset)
         };

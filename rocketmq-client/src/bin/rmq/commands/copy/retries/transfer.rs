@@ -42,6 +42,8 @@ pub(super) struct Outcome {
     pub(super) stored: BTreeMap<MessageQueue, i64>,
     /// The originals of those copies.
     pub(super) originals: Vec<OriginalKey>,
+    /// The unconsumed retries of the copied topics whose copies the target already had.
+    pub(super) present: Vec<OriginalKey>,
     /// Describes a retry that this run has no place for, and that the copy's group has passed.
     pub(super) left_out: Option<String>,
     /// Why the transfer has stopped before the end of the queue.
@@ -58,6 +60,8 @@ impl Outcome {
 enum Step {
     /// It needs no copy.
     Passed,
+    /// The target already has the copy of this original.
+    Present(OriginalKey),
     /// The copy of this original is in this queue.
     Stored(OriginalKey, MessageQueue),
     /// It has no place at the target, for this reason.
@@ -160,6 +164,7 @@ impl<'a> Run<'_, 'a> {
             for ((offset, _), step) in chunk.iter().zip(steps) {
                 match step {
                     Ok(Step::Passed) => {}
+                    Ok(Step::Present(original)) => self.outcome.present.push(original),
                     Ok(Step::Stored(original, queue)) => {
                         self.outcome.originals.push(original);
                         *self.outcome.stored.entry(queue).or_default() += 1;
@@ -179,17 +184,19 @@ impl<'a> Run<'_, 'a> {
     async fn copy_one(&self, retry: Option<&ReceivedMessage>) -> Result<Step, String> {
         let retry = retry.ok_or("one of them is corrupt")?;
         let origin = Origin::of(self.transfer.name().clone(), retry);
-        if matches!(self.selection, Selection::Lacking(copies) if copies.contains(&key_of(&origin))) {
-            return Ok(Step::Passed);
-        }
         // Groups that share the queue also share one at the target, so one copy serves them all.
         let mut users = self.transfer.users.iter();
         let Some((user, original)) = users.find_map(|(user, unread)| Some((*user, unread.topic_of(retry)?)))
         else {
             return Ok(Step::Passed);
         };
+        let topic = self.topics.pairs.iter().find(|topic| topic.from.name == original);
+        let key = key_of(&origin);
+        if matches!(self.selection, Selection::Lacking(copies) if copies.contains(&key)) {
+            return Ok(if topic.is_some() { Step::Present(key) } else { Step::Passed });
+        }
         // The run that copies its topic also copies this retry.
-        let Some(topic) = self.topics.pairs.iter().find(|topic| topic.from.name == original) else {
+        let Some(topic) = topic else {
             return Ok(Step::LeftOut(format!("their topic {} is not copied", Excerpt::name(&original))));
         };
         let target = self.topics.target_queue(user, topic, self.transfer.name().broker());
@@ -204,7 +211,7 @@ impl<'a> Run<'_, 'a> {
             // one, POP at older brokers may start at the end. A failure is made up for with a later retry.
             drop(target.commit(user.group, 0).await);
         }
-        Ok(Step::Stored(key_of(&origin), target.name().clone()))
+        Ok(Step::Stored(key, target.name().clone()))
     }
 
     async fn store(
