@@ -148,3 +148,33 @@ async fn topics_with_a_long_backlog_let_the_others_have_a_turn() {
     assert_eq!(running.end().await.0, Some(0));
     assert_eq!(TOPICS.map(|topic| target.stored_count(topic)), [4_500, 4_500, 4_500, 4_500, 0, 1]);
 }
+
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn topics_whose_target_fails_give_way_and_repeat_nothing() {
+    let source = TOPICS.iter().fold(EmbeddedBroker::builder(), |it, topic| it.topic(*topic, 1));
+    let source = source.start().await.unwrap();
+    let target =
+        TOPICS[..5].iter().fold(EmbeddedBroker::builder().brokers(2), |it, topic| it.topic(*topic, 1));
+    let target = target.start().await.unwrap();
+    let create = format!("topic create -n {} -t y --broker broker-0 --queues 1", target.namesrv());
+    assert_eq!(rmq(&create).await.code, Some(0));
+    // The keys alternate between the brokers, so some copies are stored behind one that fails.
+    let producer = client(&source).producer("shop").timeout(PATIENCE).build().unwrap();
+    for topic in TOPICS {
+        for key in 0..10 {
+            producer
+                .send(Message::new(topic, "x").with_sharding_key(key.to_string()).unwrap())
+                .await
+                .unwrap();
+        }
+    }
+    target.set_faults(FaultSite::Broker(1), ["code=310,answer=17:not here".parse().unwrap()]).unwrap();
+    let line = move_line(&source, &target).replace("-t t", &format!("-t {}", TOPICS.join(" -t ")));
+    let mut running = RunningProcess::start(&format!("{line} --timeout 5s"));
+    until(|| target.stored_count("y") == 10).await;
+    clear_faults(&target);
+    let summary = running.out.next_line().await.unwrap().unwrap();
+    assert_eq!((running.end().await.0, TOPICS.map(|topic| target.stored_count(topic))), (Some(0), [10; 6]));
+    assert!(summary.starts_with("read 60 "), "{summary}");
+}

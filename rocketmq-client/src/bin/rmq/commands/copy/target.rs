@@ -1,6 +1,10 @@
 //! Stores the copies, and acks their originals.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use indicatif::ProgressBar;
 use rocketmq_client::{
@@ -8,7 +12,6 @@ use rocketmq_client::{
     cli_bridge::{Mutex, OrderedSender, PlacedMessage, SharedWindow, copies},
 };
 use rocketmq_transport::{ErrorChain, Excerpt};
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -28,8 +31,15 @@ pub(super) struct Target<'a> {
     has_equal_queues: bool,
     syncs: OffsetSyncs,
     outage: Outage,
+    /// The stable name of the source's queue whose message has failed in the current outage.
+    stalled: Option<MessageQueue>,
+    /// The originals that were stored while others failed. The group's offset may not have passed them, so a
+    /// later turn can read them again. Each has its queue's stable name, its offset and its store time.
+    ahead: BTreeMap<MessageQueue, BTreeMap<i64, SystemTime>>,
     /// The offset after the last copy that this run has stored in a queue.
     pub(super) ends: BTreeMap<MessageQueue, i64>,
+    /// The originals that were stored, by the source's brokers.
+    pub(super) read: Tally,
     pub(super) stored: Tally,
 }
 
@@ -57,68 +67,101 @@ impl<'a> Target<'a> {
             has_equal_queues: from.write_queues() == to.write_queues(),
             syncs: OffsetSyncs::default(),
             outage: to.cluster.outage(),
+            stalled: None,
+            ahead: BTreeMap::new(),
             ends: BTreeMap::new(),
+            read: from.queues.iter().map(MessageQueue::broker).collect(),
             stored: writable.iter().map(|broker| &*broker.name).collect(),
         })
     }
 
-    /// Stores a copy of each message, and acks it. Retries until that is done, or `interrupt` is cancelled.
+    /// Tries once to store a copy of each message. Those that are stored are acked and removed. After a
+    /// failure that may pass, returns the pause before the next attempt.
     pub(super) async fn store(
         &mut self,
-        mut originals: Vec<PulledMessage>,
+        originals: &mut Vec<PulledMessage>,
         interrupt: &CancellationToken,
         bar: &ProgressBar,
-    ) -> Result<(), CommandError> {
-        while !originals.is_empty() && !interrupt.is_cancelled() {
-            let mut copies = Vec::with_capacity(originals.len());
-            let mut unplaced = None;
-            let mut syncs = self.syncs.clone();
-            for (index, original) in originals.iter().enumerate() {
-                match self.place(original, &mut syncs).await {
-                    Ok(copy) => copies.push(copy),
-                    Err(error) => {
-                        unplaced = Some((index, error));
-                        break;
-                    }
+    ) -> Result<Option<Duration>, CommandError> {
+        self.ack_stored(originals);
+        let mut copies = Vec::with_capacity(originals.len());
+        let mut unplaced = None;
+        let mut syncs = self.syncs.clone();
+        for (index, original) in originals.iter().enumerate() {
+            match self.place(original, &mut syncs).await {
+                Ok(copy) => copies.push(copy),
+                Err(error) => {
+                    unplaced = Some((index, error));
+                    break;
                 }
             }
-            let outcomes = Mutex::new(vec![None; originals.len()]);
-            let ended = |index: usize, outcome: Result<SendReceipt, _>| {
-                if outcome.is_ok() {
-                    originals[index].ack();
-                    bar.inc(1);
-                }
-                outcomes.lock()[index] = Some(outcome.map(|it| (it.queue().clone(), it.queue_offset())));
-            };
-            self.sender.send(&copies, interrupt, ended).await;
-            let outcomes = outcomes.into_inner();
-            for (original, outcome) in originals.iter().zip(&outcomes) {
-                if let Some(Ok((queue, offset))) = outcome {
-                    self.stored.add(queue.broker());
-                    self.ends.insert(queue.clone(), offset + 1);
-                    self.syncs.stored((original.queue(), original.queue_offset()), (queue, *offset));
-                }
-            }
-            let failure =
-                outcomes.iter().enumerate().find_map(|(index, it)| Some((index, it.clone()?.err()?)));
-            if matches!(outcomes[0], Some(Ok(_))) {
-                self.outage.end(bar);
-            }
-            match failure.or(unplaced) {
-                Some((index, error)) if is_permanent(&error) => {
-                    return Err(refused(&originals[index], &error));
-                }
-                Some((_, error)) => {
-                    // Each attempt may store another copy, so they become rarer.
-                    let pause = (self.outage.fail(error, bar)? / 2).clamp(MIN_PAUSE, MAX_PAUSE);
-                    interrupt.run_until_cancelled(sleep(pause)).await;
-                }
-                None => {}
-            }
-            let mut outcomes = outcomes.iter();
-            originals.retain(|_| !matches!(outcomes.next(), Some(Some(Ok(_)))));
         }
-        Ok(())
+        let outcomes = Mutex::new(vec![None; originals.len()]);
+        let ended = |index: usize, outcome: Result<SendReceipt, _>| {
+            if outcome.is_ok() {
+                originals[index].ack();
+                bar.inc(1);
+            }
+            outcomes.lock()[index] = Some(outcome.map(|it| (it.queue().clone(), it.queue_offset())));
+        };
+        self.sender.send(&copies, interrupt, ended).await;
+        let outcomes = outcomes.into_inner();
+        let failure = outcomes.iter().enumerate().find_map(|(index, it)| Some((index, it.clone()?.err()?)));
+        let failure = failure.or(unplaced);
+        for (original, outcome) in originals.iter().zip(&outcomes) {
+            if let Some(Ok((queue, offset))) = outcome {
+                self.read.add(original.queue().broker());
+                self.stored.add(queue.broker());
+                self.ends.insert(queue.clone(), offset + 1);
+                self.syncs.stored((original.queue(), original.queue_offset()), (queue, *offset));
+                if failure.is_some() {
+                    let source = self.from.stable_name(original.queue());
+                    self.ahead
+                        .entry(source)
+                        .or_default()
+                        .insert(original.queue_offset(), original.stored_at());
+                }
+            }
+        }
+        let first_in = |queue: &MessageQueue| {
+            originals.iter().position(|it| self.from.stable_name(it.queue()) == *queue)
+        };
+        let retried = self.stalled.as_ref().and_then(first_in);
+        if retried.is_some_and(|index| matches!(outcomes[index], Some(Ok(_)))) {
+            self.stalled = None;
+            self.outage.end(bar);
+        }
+        let pause = match failure {
+            Some((index, error)) if is_permanent(&error) => Err(refused(&originals[index], &error)),
+            Some((index, error)) => {
+                self.stalled.get_or_insert_with(|| self.from.stable_name(originals[index].queue()));
+                // Each attempt may store another copy, so they become rarer.
+                self.outage.fail(error, bar).map(|lasted| Some((lasted / 2).clamp(MIN_PAUSE, MAX_PAUSE)))
+            }
+            None => Ok(None),
+        };
+        let mut outcomes = outcomes.iter();
+        originals.retain(|_| !matches!(outcomes.next(), Some(Some(Ok(_)))));
+        pause
+    }
+
+    /// Acks and removes the `originals` that an earlier turn has stored.
+    fn ack_stored(&mut self, originals: &mut Vec<PulledMessage>) {
+        if self.ahead.is_empty() {
+            return;
+        }
+        let mut seen = BTreeSet::new();
+        let is_stored = |original: &mut PulledMessage| {
+            let (queue, offset) = (self.from.stable_name(original.queue()), original.queue_offset());
+            let Some(stored) = self.ahead.get_mut(&queue) else { return false };
+            if seen.insert(queue) {
+                // All earlier ones are acked, so no turn reads them again.
+                *stored = stored.split_off(&offset);
+            }
+            stored.get(&offset) == Some(&original.stored_at())
+        };
+        originals.extract_if(.., is_stored).for_each(|original| original.ack());
+        self.ahead.retain(|_, stored| !stored.is_empty());
     }
 
     /// The copy of `original`, with the queue of its key, or else the one for its source queue.

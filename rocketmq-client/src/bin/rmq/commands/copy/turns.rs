@@ -4,9 +4,9 @@
 //! topics. All topics send through one window, so together they do not overload the link.
 //!
 //! A topic with a backlog waits for a turn in a fair queue. The turn ends where the topic's queues ended when
-//! it began, or after a time slice if other topics wait. With `--follow`, a topic then waits until a poll of
-//! the ends shows more messages. If there are enough turns for all topics, they instead keep theirs, and so
-//! get new messages through long polls.
+//! it began. If other topics wait, it also ends after a time slice, or when the target fails. With
+//! `--follow`, a topic then waits until a poll of the ends shows more messages. If there are enough turns for
+//! all topics, they instead keep theirs, and so get new messages through long polls.
 
 use std::{
     cell::{Cell, RefCell},
@@ -20,10 +20,10 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::FuturesUnordered};
 use indicatif::ProgressBar;
-use rocketmq_client::{MessageQueue, QueuePosition, cli_bridge::SharedWindow};
+use rocketmq_client::{MessageQueue, PulledMessage, QueuePosition, cli_bridge::SharedWindow};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -94,6 +94,12 @@ impl<'a> Turns<'a> {
         permit?.ok()
     }
 
+    /// Whether other topics wait, and `source` has committed. Without a confirmed commit, its next turn would
+    /// repeat messages.
+    async fn must_give_way(&self, source: &mut Source<'_>) -> bool {
+        self.waiting.get() > 0 && source.commit().await
+    }
+
     pub(super) fn finish(self) -> Totals {
         self.bar.finish_and_clear();
         self.totals.into_inner()
@@ -139,7 +145,6 @@ impl<'a> Copies<'a> {
                 positions: topic.queues.iter().filter_map(position).collect(),
                 // The end of a queue that appears later is not that of the run's start.
                 start: if from == OffsetPoint::Latest { QueuePosition::Earliest } else { from.into() },
-                read: topic.queues.iter().map(MessageQueue::broker).collect(),
                 expired: 0,
             }
         };
@@ -179,7 +184,7 @@ impl<'a> Copies<'a> {
             }
         };
         let mut totals = turns.totals.borrow_mut();
-        totals.read = topics.iter().map(|it| &it.read).chain([&totals.read]).sum();
+        totals.read = topics.iter().map(|it| &it.target.read).chain([&totals.read]).sum();
         totals.stored = topics.iter().map(|it| &it.target.stored).chain([&totals.stored]).sum();
         copied.and_then(|()| topics.iter().try_for_each(TopicCopy::none_has_expired))
     }
@@ -193,7 +198,6 @@ pub(super) struct TopicCopy<'a> {
     positions: BTreeMap<MessageQueue, i64>,
     /// Where a queue starts in which the group has no offset.
     start: QueuePosition,
-    read: Tally,
     expired: u64,
 }
 
@@ -211,16 +215,19 @@ impl TopicCopy<'_> {
 
     async fn run(&mut self, mut ends: watch::Receiver<Ends>, turns: &Turns<'_>) -> Result<(), CommandError> {
         if turns.are_endless {
-            return self.copy(None, turns).await;
+            return self.copy(None, turns).await.map(drop);
         }
         while !turns.stop.is_cancelled() {
             self.check_ends(&ends.borrow_and_update(), &turns.args.group)?;
             if !self.backlog(&ends.borrow()).is_empty() {
-                let Some(_turn) = turns.take().await else { break };
+                let Some(turn) = turns.take().await else { break };
                 // During the wait, the backlog may have grown, or its brokers may have failed.
                 let backlog = self.backlog(&ends.borrow());
-                if !backlog.is_empty() {
-                    self.copy(Some(backlog), turns).await?;
+                if !backlog.is_empty()
+                    && let Some(pause) = self.copy(Some(backlog), turns).await?
+                {
+                    drop(turn);
+                    turns.stop.run_until_cancelled(sleep(pause)).await;
                 }
             } else if turns.args.follow {
                 turns.stop.run_until_cancelled(ends.changed()).await;
@@ -240,8 +247,13 @@ impl TopicCopy<'_> {
         }
     }
 
-    /// Does one turn. Without a `backlog`, it lasts until the run is stopped.
-    async fn copy(&mut self, backlog: Option<Backlog>, turns: &Turns<'_>) -> Result<(), CommandError> {
+    /// Does one turn. Without a `backlog`, it lasts until the run is stopped. If a failure of the target has
+    /// ended it, returns the pause before the next one.
+    async fn copy(
+        &mut self,
+        backlog: Option<Backlog>,
+        turns: &Turns<'_>,
+    ) -> Result<Option<Duration>, CommandError> {
         let mut source = Source::new(self.topic, turns.args, backlog.clone(), self.start, turns.count)?;
         let copied = self.copy_batches(&mut source, turns).await.inspect_err(|_| turns.stop.cancel());
         let finished = source.finish().await;
@@ -250,28 +262,55 @@ impl TopicCopy<'_> {
             let position = finished.remaining.get(&queue).map_or(range.end, |left| left.start);
             self.positions.insert(self.topic.stable_name(&queue), position);
         }
-        copied?;
+        let pause = copied?;
         if finished.uncommitted > 0 && turns.stop.is_cancelled() {
             return Err(self.topic.cluster.failed(format_args!(
                 "the offsets of {} queues of {} are not committed, so the next run repeats messages",
                 finished.uncommitted, self.topic.name
             )));
         }
-        Ok(())
+        Ok(pause)
     }
 
-    async fn copy_batches(&mut self, source: &mut Source<'_>, turns: &Turns<'_>) -> Result<(), CommandError> {
+    async fn copy_batches(
+        &mut self,
+        source: &mut Source<'_>,
+        turns: &Turns<'_>,
+    ) -> Result<Option<Duration>, CommandError> {
         let Turns { stop, bar, .. } = turns;
         let began = Instant::now();
-        while let Some(batch) = stop.run_until_cancelled(source.next(bar)).await.unwrap_or(Ok(None))? {
-            batch.iter().for_each(|message| self.read.add(message.queue().broker()));
-            self.target.store(batch, stop, bar).await?;
-            // Without a confirmed commit, the next turn would repeat messages.
-            if turns.waiting.get() > 0 && began.elapsed() > TIME_SLICE && source.commit().await {
+        while let Some(mut batch) = stop.run_until_cancelled(source.next(bar)).await.unwrap_or(Ok(None))? {
+            let stored = self.store(&mut batch, source, turns).await;
+            if let Ok(Some(_)) = stored {
+                return stored;
+            }
+            // No later turn reads what is left after an error or a stop, so it counts now.
+            batch.iter().for_each(|message| self.target.read.add(message.queue().broker()));
+            stored?;
+            if began.elapsed() > TIME_SLICE && turns.must_give_way(source).await {
                 break;
             }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Tries until `batch` is stored, or the run is stopped. If the topic has to give way after a failure,
+    /// returns the pause before its next turn.
+    async fn store(
+        &mut self,
+        batch: &mut Vec<PulledMessage>,
+        source: &mut Source<'_>,
+        turns: &Turns<'_>,
+    ) -> Result<Option<Duration>, CommandError> {
+        while !batch.is_empty() && !turns.stop.is_cancelled() {
+            if let Some(pause) = self.target.store(batch, &turns.stop, &turns.bar).await? {
+                if turns.must_give_way(source).await {
+                    return Ok(Some(pause));
+                }
+                turns.stop.run_until_cancelled(sleep(pause)).await;
+            }
+        }
+        Ok(None)
     }
 
     fn none_has_expired(&self) -> Result<(), CommandError> {
