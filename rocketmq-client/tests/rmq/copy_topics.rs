@@ -1,6 +1,9 @@
 //! Which topics `rmq copy` takes, and how they take turns.
 
+use std::time::Duration;
+
 use rocketmq_client::{EmbeddedBroker, FaultSite, Message};
+use tokio::time::{sleep, timeout};
 
 use crate::{
     copy_groups::{commit, committed, fill, move_line},
@@ -177,4 +180,40 @@ async fn topics_whose_target_fails_give_way_and_repeat_nothing() {
     let summary = running.out.next_line().await.unwrap().unwrap();
     assert_eq!((running.end().await.0, TOPICS.map(|topic| target.stored_count(topic))), (Some(0), [10; 6]));
     assert!(summary.starts_with("read 60 "), "{summary}");
+}
+
+#[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
+#[tokio::test]
+async fn a_following_copy_starts_anew_in_a_recreated_topic_unless_its_offset_is_past_the_end() {
+    let (source, target, line) = clusters().await;
+    fill(&source, "t", &[5]).await;
+    let running = RunningProcess::start(&format!("{line} --follow"));
+    let settle_at = async |offset| {
+        while committed(&source, "mover", "t").await != [offset] {
+            sleep(Duration::from_millis(20)).await;
+        }
+        // Once a later message of another topic is copied, the turn of `t` is over.
+        let copies = target.stored_count("u");
+        fill(&source, "u", &[1]).await;
+        until(|| target.stored_count("u") > copies).await;
+    };
+    let recreate = async || {
+        assert_eq!(rmq(&format!("topic delete -n {} -t t --yes", source.namesrv())).await.code, Some(0));
+        source.create_topic("t", 1).unwrap();
+    };
+    timeout(PATIENCE, settle_at(5)).await.unwrap();
+    recreate().await;
+    fill(&source, "t", &[2]).await;
+    until(|| target.stored_count("t") == 7).await;
+
+    // Version 4 keeps the offsets of a deleted topic. The copy cannot read one until that is imitated.
+    timeout(PATIENCE, settle_at(2)).await.unwrap();
+    set_fault(&source, "code=14,answer=1:busy");
+    recreate().await;
+    commit(&source, "mover", "t", &[2]).await;
+    fill(&source, "t", &[1]).await;
+    clear_faults(&source);
+    let (code, err) = timeout(PATIENCE, running.end()).await.unwrap();
+    assert!(code == Some(1) && err.contains("past the end"), "{err}");
 }

@@ -20,7 +20,10 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::FuturesUnordered};
 use indicatif::ProgressBar;
-use rocketmq_client::{MessageQueue, PulledMessage, QueuePosition, cli_bridge::SharedWindow};
+use rocketmq_client::{
+    MessageQueue, PulledMessage, QueuePosition,
+    cli_bridge::{SharedWindow, moves},
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, watch},
     time::{Instant, sleep},
@@ -218,7 +221,13 @@ impl TopicCopy<'_> {
             return self.copy(None, turns).await.map(drop);
         }
         while !turns.stop.is_cancelled() {
-            self.check_ends(&ends.borrow_and_update(), &turns.args.group)?;
+            let current = ends.borrow_and_update().of(self.topic).to_vec();
+            let Some(checked) =
+                turns.stop.run_until_cancelled(self.check_ends(current, &turns.args.group)).await
+            else {
+                break;
+            };
+            checked?;
             if !self.backlog(&ends.borrow()).is_empty() {
                 let Some(turn) = turns.take().await else { break };
                 // During the wait, the backlog may have grown, or its brokers may have failed.
@@ -238,13 +247,26 @@ impl TopicCopy<'_> {
         Ok(())
     }
 
-    /// Fails if a queue has lost messages that were copied. The next ones to take their offsets would be
+    /// Rereads the group's offset in each queue that ends before its position. If the offset was deleted with
+    /// the topic, the queue starts anew. Fails if it is still past the end, since the next messages would be
     /// skipped.
-    fn check_ends(&self, ends: &Ends, group: &str) -> Result<(), CommandError> {
-        match ends.of(self.topic).iter().find(|(queue, end)| (1..self.position(queue)).contains(end)) {
-            Some((queue, _)) => Err(past_the_end(self.topic.cluster, group, queue)),
-            None => Ok(()),
+    async fn check_ends(&mut self, ends: Vec<(MessageQueue, i64)>, group: &str) -> Result<(), CommandError> {
+        let shrunk = BTreeMap::from_iter(ends.into_iter().filter(|(queue, end)| *end < self.position(queue)));
+        if shrunk.is_empty() {
+            return Ok(());
         }
+        let cluster = self.topic.cluster;
+        let queues = Vec::from_iter(shrunk.keys().cloned());
+        for (queue, committed) in moves::committed_or_zero(&cluster.offsets, group, queues).await {
+            // The next poll of the ends leads to another attempt.
+            let Ok(committed) = committed else { continue };
+            let position = committed.unwrap_or(0);
+            if (1..position).contains(&shrunk[&queue]) {
+                return Err(past_the_end(cluster, group, &queue));
+            }
+            self.positions.insert(self.topic.stable_name(&queue), position);
+        }
+        Ok(())
     }
 
     /// Does one turn. Without a `backlog`, it lasts until the run is stopped. If a failure of the target has
