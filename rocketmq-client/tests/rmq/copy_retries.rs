@@ -264,3 +264,31 @@ async fn a_later_move_accepts_the_groups_retry_offset_unless_it_skips_a_copy() {
     let ended = rmq(&line).await;
     assert!(ended.code == Some(1) && ended.err.contains("has 2 instead of 0 in %RETRY%"), "{ended:?}");
 }
+
+#[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
+#[tokio::test]
+async fn a_pop_retry_of_another_topic_stops_the_move_until_a_run_has_copied_it() {
+    let (source, target) = (two_topics().await, two_topics().await);
+    fail_with_pop(&source, "billing", 2, Duration::from_millis(10)).await;
+    source.wait_for_stored("%RETRY%billing_t", 2, PATIENCE).await.unwrap();
+    commit(&source, "billing", "u", &[0]).await;
+    let of_t = format!("{} --groups billing", move_line(&source, &target));
+    let of_u = of_t.replace("-t t -g mover", "-t u -g second");
+    let ended = rmq(&of_u).await;
+    assert!(ended.code == Some(1) && ended.err.contains("their topic t is not copied"), "{ended:?}");
+    assert_eq!(committed(&target, "billing", "u").await, [-1]);
+    assert_eq!(rmq(&format!("{of_u} --abandon-retries")).await.code, Some(0));
+
+    for is_copied in [false, true] {
+        let mut running = RunningProcess::start(&format!("{of_u} --follow"));
+        running.wait_for_stderr("their topic t is not copied").await;
+        if is_copied {
+            assert_eq!(rmq(&of_t).await.code, Some(0));
+        }
+        running.signal("INT").await;
+        let (code, err) = running.end().await;
+        assert_eq!(code, Some(i32::from(!is_copied)), "{err}");
+    }
+    assert_eq!((rmq(&of_u).await.code, target.stored_count("%RETRY%billing_t")), (Some(0), 2));
+}

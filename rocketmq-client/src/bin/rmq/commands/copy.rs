@@ -39,6 +39,7 @@ use self::{
     cluster::{Cluster, MAX_OFFSET_REQUESTS, MAX_READERS, Side, TopicPair},
     groups::Moved,
     members::Members,
+    progress::Lags,
     report::Report,
     turns::{Copies, Turns},
 };
@@ -80,7 +81,13 @@ async fn copy_and_move<'a>(
     let targets = turns::targets(topics, args, &window).await?;
     let members = Members::new(from, topics.iter().map(|topic| &topic.from));
     members.until_alone(&args.group).await?;
-    let followed = if args.follow { groups::followed_retries(topics, args).await? } else { None };
+    let lags;
+    let followed = if args.follow {
+        lags = Lags::read(from, &args.groups()).await;
+        groups::followed_retries(topics, &lags, args).await?
+    } else {
+        None
+    };
     let mut copies = Copies::start(topics, targets, args, args.from).await?;
     let _listed = members.stay_listed(&args.group)?;
     let interrupt = signals::interrupts()?;

@@ -55,7 +55,7 @@ pub(super) async fn move_all(
     progress::all_are_stopped(&Members::new(to, topics.iter().map(|it| &it.to)), &groups).await?;
     let names = progress::readers(topics, &groups).await?;
     let lags = Lags::read(from, &groups).await;
-    let retries = Retries::new(topics, &names, args);
+    let retries = Retries::new(topics, &names, &lags, args);
     lags.warn_of_uncopied(from, |name| {
         retries.include(name) || from.topics.iter().any(|topic| qualified(from.client, topic) == name)
     });
@@ -78,6 +78,7 @@ pub(super) async fn move_all(
 /// The retries that `--follow` copies for groups that were moved before. `None` without `--groups`.
 pub(super) async fn followed_retries<'a>(
     topics: &'a [TopicPair<'a>],
+    lags: &'a Lags<'a>,
     args: &'a CopyArgs,
 ) -> Result<Option<Retries<'a>>, CommandError> {
     let groups = args.groups();
@@ -89,7 +90,7 @@ pub(super) async fn followed_retries<'a>(
     progress::all_are_stopped(&Members::new(from, topics.iter().map(|it| &it.from)), &groups).await?;
     let readers = progress::readers(topics, &groups).await?;
     stderr::print("note: with --follow, the retries of the --groups are copied, but no offsets are set");
-    Ok(Some(Retries::new(topics, &readers, args)))
+    Ok(Some(Retries::new(topics, &readers, lags, args)))
 }
 
 async fn plan_all<'a>(

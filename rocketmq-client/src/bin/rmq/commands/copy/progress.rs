@@ -149,6 +149,14 @@ impl<'a> Lags<'a> {
         self.0.iter().flat_map(|(_, lags)| lags).map(|(queue, _)| queue)
     }
 
+    /// Each group with each topic in which it has offsets.
+    pub(super) fn topics(&self) -> BTreeSet<(&str, &str)> {
+        self.0
+            .iter()
+            .flat_map(|(group, lags)| lags.iter().map(|(queue, _)| (*group, queue.topic())))
+            .collect()
+    }
+
     /// Names each topic in which a group has a backlog, unless it `is_copied`. That gets the topic's name
     /// with the namespace.
     pub(super) fn warn_of_uncopied(&self, from: &Cluster<'_>, is_copied: impl Fn(&str) -> bool) {

@@ -27,6 +27,7 @@ use self::{
 use super::{
     args::CopyArgs,
     cluster::{MAX_READERS, TopicPair},
+    progress::Lags,
 };
 use crate::{error::CommandError, output::stderr};
 
@@ -39,9 +40,14 @@ pub(super) struct Retries<'a> {
 type Problems = BTreeMap<Option<MessageQueue>, String>;
 
 impl<'a> Retries<'a> {
-    /// `readers` are the moved groups that read each of `topics`.
-    pub(super) fn new(topics: &'a [TopicPair<'a>], readers: &[Vec<&'a str>], args: &'a CopyArgs) -> Self {
-        Self { topics: RetryTopics::new(topics, readers), args }
+    /// `readers` are the moved groups that read each of `topics`, and `lags` name their other topics.
+    pub(super) fn new(
+        topics: &'a [TopicPair<'a>],
+        readers: &[Vec<&'a str>],
+        lags: &'a Lags<'a>,
+        args: &'a CopyArgs,
+    ) -> Self {
+        Self { topics: RetryTopics::new(topics, readers, lags), args }
     }
 
     /// Whether `topic`, with the namespace, is one of the retry topics.

@@ -1,6 +1,6 @@
 //! Copies the retries that come due after the groups have moved.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use indicatif::ProgressBar;
@@ -20,6 +20,8 @@ use crate::{commands::copy::cluster::MAX_READERS, error::CommandError, output::s
 struct Progress {
     /// The ends of the queues that need no work until they grow.
     finished: BTreeMap<MessageQueue, i64>,
+    /// The queues with retries for which this run has no place.
+    left_out: Problems,
     /// The originals of the copies that this run has stored.
     copied: Vec<OriginalKey>,
 }
@@ -58,6 +60,10 @@ impl<'a> Retries<'a> {
         }
         if interrupt.is_cancelled() {
             print("note: copying the retries that are due; a second Ctrl-C exits immediately");
+            // Another run may have copied those that were left out, so their queues are checked again.
+            for queue in mem::take(&mut progress.left_out).into_keys().flatten() {
+                progress.finished.remove(&queue);
+            }
             reported = self.copy(self.find_work(&progress).await, &mut progress).await;
         }
         *count += progress.copied.len() as u64;
@@ -96,13 +102,13 @@ impl<'a> Retries<'a> {
             .buffer_unordered(MAX_READERS);
         while let Some((transfer, outcome)) = outcomes.next().await {
             progress.copied.extend(outcome.originals);
-            outcome.left_out.inspect(|problem| stderr::print(&format!("warning: {problem}")));
+            progress.left_out.extend(outcome.left_out.map(|it| (Some(transfer.name().clone()), it)));
             match outcome.failure {
                 Some(problem) => _ = problems.insert(Some(transfer.name().clone()), problem),
                 None => _ = progress.finished.insert(transfer.name().clone(), transfer.end),
             }
         }
-        problems
+        progress.left_out.clone().into_iter().chain(problems).collect()
     }
 }
 

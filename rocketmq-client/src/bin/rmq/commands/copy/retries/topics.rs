@@ -15,23 +15,26 @@ use rocketmq_client::{
 use crate::commands::copy::{
     cluster::{Cluster, MAX_LOOKUPS, TopicPair, queue_of_each_broker},
     listings::ListedTopics,
+    progress::Lags,
 };
 
 /// A moved group that may have retries in a retry topic.
 #[derive(Clone, Copy)]
 pub(super) struct User<'a> {
     pub(super) group: &'a str,
-    /// The topic that it would read with POP. `None` for the retries of its members.
-    pub(super) pop_topic: Option<&'a TopicPair<'a>>,
+    /// The source's name of the topic that it reads with POP. `None` for the retries of its members.
+    pub(super) pop_topic: Option<&'a str>,
+    /// That topic, if it is copied.
+    pair: Option<&'a TopicPair<'a>>,
 }
 
 impl<'a> User<'a> {
-    pub(super) fn at_source(self) -> RetryUser<'a> {
-        RetryUser { group: self.group, pop_topic: self.pop_topic.map(|topic| topic.from.name) }
+    pub(super) const fn at_source(self) -> RetryUser<'a> {
+        RetryUser { group: self.group, pop_topic: self.pop_topic }
     }
 
     pub(super) fn at_target(self) -> RetryUser<'a> {
-        RetryUser { group: self.group, pop_topic: self.pop_topic.map(|topic| topic.to.name) }
+        RetryUser { group: self.group, pop_topic: self.pair.map(|topic| topic.to.name).or(self.pop_topic) }
     }
 }
 
@@ -53,16 +56,26 @@ pub(super) struct RetryTopics<'a> {
 }
 
 impl<'a> RetryTopics<'a> {
-    /// `readers` are the moved groups that read each of `pairs`.
-    pub(super) fn new(pairs: &'a [TopicPair<'a>], readers: &[Vec<&'a str>]) -> Self {
+    /// `readers` are the moved groups that read each of `pairs`, and `lags` name their other topics.
+    pub(super) fn new(pairs: &'a [TopicPair<'a>], readers: &[Vec<&'a str>], lags: &'a Lags<'a>) -> Self {
         let (from, to) = (pairs[0].from.cluster, pairs[0].to.cluster);
         let groups = BTreeSet::from_iter(readers.iter().flatten().copied());
-        let of_members = groups.into_iter().map(|group| User { group, pop_topic: None });
+        let of_members = groups.into_iter().map(|group| User { group, pop_topic: None, pair: None });
         let of_pop = pairs.iter().zip(readers).flat_map(|(topic, groups)| {
-            groups.iter().map(move |&group| User { group, pop_topic: Some(topic) })
+            groups.iter().map(move |&group| User {
+                group,
+                pop_topic: Some(topic.from.name),
+                pair: Some(topic),
+            })
         });
+        // Their retries cannot be copied, but must not stay behind unnoticed.
+        let is_uncopied =
+            |topic: &str| !topic.starts_with("%RETRY%") && pairs.iter().all(|it| it.from.name != topic);
+        let of_uncopied = lags.topics().into_iter().filter(|(_, topic)| is_uncopied(topic));
+        let of_uncopied =
+            of_uncopied.map(|(group, topic)| User { group, pop_topic: Some(topic), pair: None });
         let mut users = BTreeMap::<_, Vec<_>>::new();
-        for user in of_members.chain(of_pop) {
+        for user in of_members.chain(of_pop).chain(of_uncopied) {
             for name in user.at_source().topics(&from.admin) {
                 users.entry(name).or_default().push(user);
             }
@@ -118,7 +131,7 @@ impl<'a> RetryTopics<'a> {
 
     /// The queues of the target in which retries of `user` can be stored.
     pub(super) fn target_queues(&self, user: User<'a>) -> Vec<RetryQueue<'a>> {
-        let brokers = user.pop_topic.map_or(self.target_brokers.clone(), |it| it.to.first_queues().collect());
+        let brokers = user.pair.map_or(self.target_brokers.clone(), |it| it.to.first_queues().collect());
         brokers.into_iter().map(|broker| self.target_queue_at(user, broker)).collect()
     }
 
