@@ -1,12 +1,13 @@
 //! Which topics `rmq copy` takes, and how they take turns.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use rocketmq_client::{EmbeddedBroker, FaultSite, Message};
 use tokio::time::{sleep, timeout};
 
 use crate::{
     copy_groups::{commit, committed, fill, move_line},
+    fixtures::file_in,
     orders::{clear_faults, client, set_fault},
     process::{PATIENCE, RunningProcess, command, rmq, until},
 };
@@ -216,4 +217,34 @@ async fn a_following_copy_starts_anew_in_a_recreated_topic_unless_its_offset_is_
     clear_faults(&source);
     let (code, err) = timeout(PATIENCE, running.end()).await.unwrap();
     assert!(code == Some(1) && err.contains("past the end"), "{err}");
+}
+
+#[cfg_attr(not(unix), ignore = "needs signals")]
+#[cfg_attr(unix, ignore = "long: tests/run has it")]
+#[tokio::test]
+async fn all_topics_leave_out_the_targets_namespace_only_in_the_same_cluster() {
+    let start = || EmbeddedBroker::builder().topic("t", 1).start();
+    let (source, other) = (start().await.unwrap(), start().await.unwrap());
+    fill(&source, "t", &[5]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = file_in(&folder, "target.toml");
+    let line_to = |target: &EmbeddedBroker, group: &str| {
+        fs::write(&file, format!("namesrv = '{}'\nnamespace = 'blue'", target.namesrv())).unwrap();
+        format!("copy -n {} --all-topics -g {group} --to-config {file} --create", source.namesrv())
+    };
+    let line = line_to(&source, "mover");
+    let running = RunningProcess::start(&format!("{line} --follow"));
+    until(|| source.stored_count("blue%t") == 5).await;
+    source.create_topic("new", 1).unwrap();
+    fill(&source, "new", &[1]).await;
+    until(|| source.stored_count("blue%new") == 1).await;
+    running.signal("INT").await;
+    let (code, err) = running.end().await;
+    assert_eq!(code, Some(0), "{err}");
+    assert_eq!((rmq(&line).await.code, source.stored_count("blue%t")), (Some(0), 5));
+
+    source.create_topic("blue%old", 1).unwrap();
+    fill(&source, "blue%old", &[2]).await;
+    let ended = rmq(&format!("{} --except t,new", line_to(&other, "second"))).await;
+    assert_eq!((ended.code, other.stored_count("blue%old")), (Some(0), 2), "{ended:?}");
 }

@@ -28,7 +28,7 @@ mod target;
 mod translation;
 mod turns;
 
-use std::{pin::pin, process::ExitCode, time::Duration};
+use std::{future::ready, pin::pin, process::ExitCode, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rocketmq_client::ClientBuilder;
@@ -62,6 +62,9 @@ pub(crate) async fn run(args: CopyArgs, log: StderrLog) -> Result<ExitCode, Comm
     let from = Cluster::new(Side::Source, &client, &args, names.clone());
     let to = Cluster::new(Side::Target, &target_client, &args, names);
     let topics = find_topics(&from, &to, &args).await?;
+    if topics.is_empty() {
+        return Err(from.failed("there is no topic to copy"));
+    }
     let ended = copy_and_move(&topics, &args, log, began).await;
     // Also after a failure: brokers would go on listing a copy that ends during a heartbeat.
     tokio::join!(client.shutdown(SHUTDOWN_TIMEOUT), target_client.shutdown(SHUTDOWN_TIMEOUT));
@@ -135,7 +138,8 @@ async fn copy_and_move<'a>(
     ended.and(printed)
 }
 
-/// Finds each topic at both sides, after `--create` has created what is missing.
+/// Finds each topic at both sides, after `--create` has created what is missing. `--all-topics` leaves out
+/// the topics that the copy itself writes to.
 async fn find_topics<'a>(
     from: &'a Cluster<'a>,
     to: &'a Cluster<'a>,
@@ -146,7 +150,13 @@ async fn find_topics<'a>(
         create::missing(&originals, from, to, args).await?;
     }
     let pairs = originals.into_iter().zip(to.find_topics().await?);
-    let topics = Vec::from_iter(pairs.map(|(from, to)| TopicPair { from, to }));
+    let select = async |(from, to)| {
+        let topic = TopicPair { from, to };
+        let is_own = args.all_topics && checks::is_in_target_namespace(&topic).await;
+        (!is_own).then_some(topic)
+    };
+    let topics: Vec<_> =
+        stream::iter(pairs).map(select).buffered(MAX_READERS).filter_map(ready).collect().await;
     cluster::suggest_brokers(&topics);
     stream::iter(&topics).map(checks::before_start).buffered(MAX_READERS).try_collect::<()>().await?;
     Ok(topics)
@@ -163,13 +173,17 @@ async fn copy_added_topics(
         return Ok(());
     }
     let copy = async |names: Vec<String>| {
-        turns.bar.suspend(|| stderr::print(&format!("found new topics: {}", names.join(", "))));
         let from = Cluster::new(Side::Source, from.client, args, names.clone());
         let to = Cluster::new(Side::Target, to.client, args, names);
         let Some(topics) = turns.stop.run_until_cancelled(find_topics(&from, &to, args)).await else {
             return Ok(());
         };
         let topics = topics?;
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(topics.iter().map(|topic| topic.from.name)).join(", ");
+        turns.bar.suspend(|| stderr::print(&format!("found new topics: {names}")));
         let start = async {
             let targets = turns::targets(&topics, args, &turns.window).await?;
             // All messages of a new topic are newer than the run, whatever --from says.

@@ -46,6 +46,12 @@ pub(super) async fn before_start(TopicPair { from, to }: &TopicPair<'_>) -> Resu
     Ok(())
 }
 
+/// Whether the target is another namespace of the source's cluster, and this topic is in it. A source without
+/// a namespace also lists those topics.
+pub(super) async fn is_in_target_namespace(TopicPair { from, to }: &TopicPair<'_>) -> bool {
+    qualified(from.cluster.client, "any") != qualified(to.cluster.client, "any") && is_same(from, to).await
+}
+
 async fn is_same(from: &Topic<'_>, to: &Topic<'_>) -> bool {
     if qualified(from.cluster.client, from.name) != qualified(to.cluster.client, to.name) {
         return false;
