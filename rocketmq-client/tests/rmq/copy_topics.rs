@@ -248,3 +248,21 @@ async fn all_topics_leave_out_the_targets_namespace_only_in_the_same_cluster() {
     let ended = rmq(&format!("{} --except t,new", line_to(&other, "second"))).await;
     assert_eq!((ended.code, other.stored_count("blue%old")), (Some(0), 2), "{ended:?}");
 }
+
+/// A whole batch would fill the window of all topics for as long as it fails.
+#[tokio::test]
+#[ignore = "long: tests/run has it"]
+async fn after_a_failed_send_a_topic_tries_a_single_message() {
+    let (source, target, line) = clusters().await;
+    fill(&source, "t", &[100]).await;
+    // The broker stores the copies at once, and delays only its response. The first request is no batch yet.
+    set_fault(&target, "code=310,skip=1,delay=60000");
+    let mut running = RunningProcess::start(&format!("{line} --timeout 5s"));
+    running.wait_for_stderr("waiting for the target").await;
+    let before = target.stored_count("t");
+    until(|| target.stored_count("t") > before).await;
+    let repeated = target.stored_count("t") - before;
+    assert!(before >= 100 && repeated < 10, "{before} copies, and then {repeated}");
+    clear_faults(&target);
+    assert_eq!(running.end().await.0, Some(0));
+}

@@ -75,7 +75,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Tries once to store a copy of each message. Those that are stored are acked and removed. After a
+    /// Makes one attempt to store copies of `originals`. Those that are stored are acked and removed. After a
     /// failure that may pass, returns the pause before the next attempt.
     pub(super) async fn store(
         &mut self,
@@ -84,10 +84,19 @@ impl<'a> Target<'a> {
         bar: &ProgressBar,
     ) -> Result<Option<Duration>, CommandError> {
         self.ack_stored(originals);
-        let mut copies = Vec::with_capacity(originals.len());
+        // A failing send occupies the window of all topics. So after a failure, one message goes alone.
+        let first_in = |queue: &MessageQueue| {
+            originals.iter().position(|it| self.from.stable_name(it.queue()) == *queue)
+        };
+        let probe = self.stalled.as_ref().and_then(first_in);
+        if let Some(index) = probe {
+            originals[..=index].rotate_right(1);
+        }
+        let count = if probe.is_some() { 1 } else { originals.len() };
+        let mut copies = Vec::with_capacity(count);
         let mut unplaced = None;
         let mut syncs = self.syncs.clone();
-        for (index, original) in originals.iter().enumerate() {
+        for (index, original) in originals[..count].iter().enumerate() {
             match self.place(original, &mut syncs).await {
                 Ok(copy) => copies.push(copy),
                 Err(error) => {
@@ -123,11 +132,7 @@ impl<'a> Target<'a> {
                 }
             }
         }
-        let first_in = |queue: &MessageQueue| {
-            originals.iter().position(|it| self.from.stable_name(it.queue()) == *queue)
-        };
-        let retried = self.stalled.as_ref().and_then(first_in);
-        if retried.is_some_and(|index| matches!(outcomes[index], Some(Ok(_)))) {
+        if probe.is_some() && matches!(outcomes[0], Some(Ok(_))) {
             self.stalled = None;
             self.outage.end(bar);
         }
