@@ -9,7 +9,7 @@ use super::{
     events::{FALLS_BEHIND, HANDLER_FAILED, RUN_ENDED},
     explanation::Explanation,
     party::Party,
-    verdict::{REFUSED, Verdict},
+    verdict::{REFUSED, SILENT_BROKER, Verdict},
     warning_groups::WarningGroup,
 };
 
@@ -28,7 +28,7 @@ pub(super) enum Part<'a> {
 }
 
 /// What the parts of a finding have in common.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum CauseKey<'a> {
     /// The id of the cause of one of the client's errors.
     Diagnosed(&'static str),
@@ -41,7 +41,13 @@ enum CauseKey<'a> {
 impl<'a> Finding<'a> {
     /// The findings, the largest first. In a tie, failures come first, since they say where the time went.
     pub(super) fn ranked(analysis: &'a Analysis, summary: &'a LogSummary) -> Vec<Self> {
-        let failures = Explanation::largest_first(analysis).into_iter().map(|group| {
+        let mut failures = Explanation::largest_first(analysis);
+        // Sends that fail early follow from the failed requests, which name the broker and the cause.
+        failures.sort_by_key(|group| group.cause.id == FAILED_EARLY);
+        let outage =
+            failures.iter().find(|it| it.cause.id == REFUSED || SILENT_BROKER.contains(&it.cause.id));
+        let outage = outage.map(|group| CauseKey::of_error(group.cause.id, group.verdict));
+        let failures = failures.into_iter().map(|group| {
             (CauseKey::of_error(group.cause.id, group.verdict), Part::Failures(Box::new(group)))
         });
         let mut warnings = Vec::from_iter(&summary.warnings);
@@ -53,6 +59,7 @@ impl<'a> Finding<'a> {
         });
         let mut findings = Vec::<Self>::new();
         for (cause, part) in failures.chain(warnings) {
+            let cause = outage.filter(|_| cause == CauseKey::Diagnosed(FAILED_EARLY)).unwrap_or(cause);
             match findings.iter_mut().find(|finding| finding.cause == cause) {
                 // A consumer that has stopped logs a single line, and stays down after the cause is gone.
                 Some(finding) if part.name() == RUN_ENDED => finding.related.insert(0, part),
@@ -209,3 +216,6 @@ impl<'a> PartJson<'a> {
         Self { finding: part.name(), event, broker, group, affected: part.size() }
     }
 }
+
+/// The cause of the sends that fail without a request, because their broker has long been unresponsive.
+const FAILED_EARLY: &str = "RMQ-C31";

@@ -170,7 +170,7 @@ impl<'a> Evidence<'a> {
 pub(super) const REFUSED: &str = "connection-refused";
 const CREDENTIALS: &[&str] = &["credentials", "unknown-user"];
 const SILENT_NAME_SERVERS: &[&str] = &["name-server-silent", "route-slow"];
-const SILENT_BROKER: &[&str] = &[
+pub(super) const SILENT_BROKER: &[&str] = &[
     "connection-silent",
     "dial-slow",
     "handshake-unanswered",
