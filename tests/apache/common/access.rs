@@ -214,7 +214,7 @@ async fn assert_logs_are_explained(cluster: &Cluster, root: &str, alice: &str) {
     let refused =
         || Some(log(Some((root, "rootsecret")))).filter(|log| log.has_failed).ok_or("stored".to_owned());
     let log = wait_for("a refused send", 3 * BUDGET, refused).unwrap_or_else(|error| panic!("{error}"));
-    log.assert_explained(&["read-only"], "read-only");
+    log.assert_explained(&["topic-closed"], "all its brokers are closed");
 }
 
 async fn stop_creating_groups(cluster: &Cluster, root: &str) {

@@ -162,7 +162,10 @@ async fn orderly(client: &Client) -> Outcome {
 async fn checks(client: &Client, recorder: &Recorder) -> Outcome {
     let member = member_of(client, "checks").build()?;
     member.start().await?;
-    let other = member_of(&Client::builder().namesrv(&recorder.namesrv).build()?, "checks").build()?;
+    // Members with equal subscriptions are not compared.
+    let other =
+        Client::builder().namesrv(&recorder.namesrv).build()?.group_consumer(format!("{NAME}-checks"));
+    let other = other.subscribe(NAME, MessageFilter::All).build()?;
     other.start().await?;
     for &code in Situation::Checks.codes() {
         sent(recorder, code).await;
