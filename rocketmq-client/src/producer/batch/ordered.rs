@@ -86,16 +86,18 @@ impl QueueTask {
         while !sending.entries.is_empty() {
             let mut first = sending.sender.sending(vec![sending.entries.remove(0)]);
             let end = first.request().await;
-            let paused = end.result.as_ref().err().map(SendError::pausing_key);
-            if let Some(paused) = &paused {
-                // The failed message may pause only its own list, while the others belong to other callers.
-                self.producer.batcher.pause_taken(&sending.entries, paused);
-            }
+            let Some(pause) = end.result.as_ref().err().map(SendError::pausing_key) else {
+                first.deliver_outcome(end);
+                continue;
+            };
+            // The remaining messages must not overtake the failed one, but they have left the batch. They
+            // pause their key themselves, since the failed one may pause it only for its own list.
+            let rest = mem::take(&mut sending.entries);
+            let later = self.producer.batcher.pause(&self.queue, rest.iter().map(|it| (it, pause.clone())));
             first.deliver_outcome(end);
-            if let Some(paused) = paused {
-                // The remaining messages must not overtake the failed one. They have left the batch, so
-                // pausing the key has not failed them.
-                sending.sender.fail_paused(sending.entries.drain(..).map(|entry| (entry, paused.clone())));
+            sending.sender.fail_paused(rest.into_iter().map(|entry| (entry, pause.clone())));
+            for (batch, paused) in later {
+                self.sender(&batch).fail_paused(paused);
             }
         }
     }

@@ -144,7 +144,10 @@ impl<'a> BatchSender<'a> {
             return;
         }
         let later = match self.queue {
-            Some(queue) => self.producer.batcher.pause(queue, entries.iter().zip(&errors)),
+            Some(queue) => self
+                .producer
+                .batcher
+                .pause(queue, entries.iter().zip(errors.iter().map(SendError::pausing_key))),
             // Messages without keys have no order to protect.
             None => Vec::new(),
         };

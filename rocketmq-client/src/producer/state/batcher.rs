@@ -507,17 +507,17 @@ impl Batcher {
         self.state.lock().submitted.failure.get_or_insert_with(|| error.clone());
     }
 
-    /// Pauses the keys of `failed` messages, and removes those keys' later messages from the batches of
-    /// `queue`. Both happen under one lock, so that no message slips through. The caller fails the returned
-    /// messages.
+    /// Pauses the keys of `failed` messages, each with its `KeyPaused` error, and removes those keys' later
+    /// messages from the batches of `queue`. Both happen under one lock, so that no message slips through.
+    /// The caller fails the returned messages.
     pub(crate) fn pause<'a>(
         &self,
         queue: &MessageQueue,
-        failed: impl Iterator<Item = (&'a BatchEntry, &'a SendError)>,
+        failed: impl Iterator<Item = (&'a BatchEntry, SendErrorKind)>,
     ) -> Vec<(Arc<Batch>, PausedEntries)> {
         self.with_topic(queue.topic(), |TopicBatches { ordered, keys, .. }| {
-            for (entry, error) in failed {
-                keys.pause(entry, &error.pausing_key());
+            for (entry, pause) in failed {
+                keys.pause(entry, &pause);
             }
             let mut later = Vec::new();
             let Some(known) = ordered.get(queue) else { return later };
@@ -534,13 +534,6 @@ impl Batcher {
             }
             later
         })
-    }
-
-    /// Pauses the keys of `entries`, which have left their batch and are about to fail with `cause`.
-    pub(crate) fn pause_taken(&self, entries: &[BatchEntry], cause: &SendErrorKind) {
-        for entry in entries {
-            self.with_topic(entry.message.topic(), |topic| topic.keys.pause(entry, cause));
-        }
     }
 
     /// The error with which a new `entry` is refused because of a pause, if any.

@@ -82,6 +82,26 @@ async fn a_submitted_message_that_fails_behind_a_list_pauses_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_timeout_in_a_list_lets_no_submitted_message_overtake_one_that_fails_behind_it() {
+    let servers = Servers::new(route("abc"));
+    let replies = [answer(13, "illegal"), Reply::Silence, STORED];
+    let broker = servers.network.peer("b:1", move |_, number| replies[number.min(2)]);
+    let producer = servers.network.producer().build().unwrap();
+    producer.send(keyed(0)).await.unwrap();
+    // The first two share a batch, which is rejected. The list's message then times out alone.
+    let list = [keyed(1).with_keys(["key"])];
+    let submitted = async {
+        let first = producer.submit(list[0].clone()).await.unwrap();
+        sleep(SECOND).await;
+        let second = producer.submit(list[0].clone()).await.unwrap();
+        [first.await, second.await]
+    };
+    let (outcomes, submitted) = tokio::join!(biased; producer.send_in_order(&list), submitted);
+    outcomes[0].as_ref().unwrap_err();
+    assert_eq!((summary(&submitted), broker.count(SEND)), (vec!["RMQ-C23"; 2], 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_list_keeps_its_order_and_leaves_no_pause() {
     let (producer, servers) = started(|it| it.auto_batch(batches_of(1))).await;
     servers.brokers[1].freeze();
