@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::future::join_all;
 use rocketmq_client::{AutoBatch, Message, Producer, ProducerBuilder, transport::Limit};
+use rocketmq_transport::TransportConfig;
 use tokio::time::Instant;
 
 use crate::{
@@ -177,6 +178,27 @@ async fn a_first_burst_needs_no_more_turns_than_max_in_flight_has_time_for() {
         let producer = builder(&slow_cluster(millis * MS)).max_in_flight(limit).build().unwrap();
         assert_eq!(count_failures(&producer, way, &messages(200)).await, 0, "{way} with {requests}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_burst_of_several_batches_is_stored_at_slow_brokers_and_beside_a_frozen_one() {
+    let producer = builder(&slow_cluster(1_700 * MS)).build().unwrap();
+    assert_eq!(count_failures(&producer, "auto_batch", &messages(500)).await, 0);
+
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.always("a:1", STORED).freeze();
+    network.always("b:1", Reply::Stored(600 * MS, 0));
+    let producer = builder(&network).build().unwrap();
+    assert_eq!(count_failures(&producer, "auto_batch", &messages(500)).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_burst_is_not_refused_by_a_low_limit_on_requests() {
+    let mut config = TransportConfig::default();
+    config.peer_limit.requests = 64;
+    let producer = builder(&slow_cluster(300 * MS)).transport(config).build().unwrap();
+    assert_eq!(count_failures(&producer, "auto_batch", &messages(256)).await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@
 //! 3. If a request is rejected, its messages are sent one by one.
 //! 4. The task's `Drop` marks the batch as finished.
 
-use std::{iter, sync::Arc};
+use std::{iter, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
@@ -142,14 +142,14 @@ impl BatchTask {
             // The rest goes to another broker, or else waits for durability like any send.
             return vec![head, rest];
         }
-        let accepting = || self.producer.keyless.accepting_broker(queue.topic());
-        // In a large burst, later batches wait here for the responses to the first ones.
-        let _permits = match accepting() {
-            None => until(deadline.at(), self.admit_fragments(count, bytes)).await,
-            Some(_) => None,
+        // In a large burst, later batches wait here for the first response to the earlier ones.
+        let _permits = tokio::select! {
+            biased;
+            () = self.producer.keyless.until_accepted(queue.topic()) => None,
+            permits = until(deadline.at(), self.admit_fragments(count, bytes, deadline.budget())) => permits,
         };
         // If the rest has preferred the accepting broker already, the pick has avoided that broker.
-        if let Some(broker) = accepting()
+        if let Some(broker) = self.producer.keyless.accepting_broker(queue.topic())
             && preferred.is_none_or(|preferred| *preferred.broker() != *broker)
         {
             rest.first_queue = Some(MessageQueue::new(Arc::clone(queue.shared_topic()), broker, queue.id()));
@@ -163,8 +163,8 @@ impl BatchTask {
 
     /// Waits until a batch may fall apart. It still counts as one send for `max_in_flight`, or else most of
     /// its messages would have to wait for a response before their own request.
-    async fn admit_fragments(&self, count: usize, bytes: usize) -> impl Sized {
-        let unbatched = self.batch.in_flight.unbatch(count).await;
+    async fn admit_fragments(&self, count: usize, bytes: usize, timeout: Duration) -> impl Sized {
+        let unbatched = self.batch.in_flight.unbatch(count, timeout).await;
         match &self.producer.permits {
             Some(permits) => (unbatched, Some(permits.take(bytes).await)),
             None => (unbatched, None),

@@ -86,7 +86,8 @@ impl<'s> OpenAttempt<'s> {
         routing: &mut Routing<'_>,
         history: &mut History,
     ) -> Submitted<'s> {
-        let mut admission = Admission::Refuse;
+        // The parts of a batch count as one send, so a low limit on requests must not refuse them.
+        let mut admission = if spec.shares_permit { Admission::Wait } else { Admission::Refuse };
         loop {
             let error = 'call: {
                 if requirements::exist(spec, payload) {

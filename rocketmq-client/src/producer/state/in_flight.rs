@@ -3,12 +3,18 @@
 //!
 //! The sender of a batch holds a [`BatchPermit`] during the send. Dropping it wakes the waiting batch tasks.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::{
+    sync::{Notify, Semaphore, SemaphorePermit},
+    time::sleep,
+};
 
 /// A soft limit on one topic's in-flight batches without sharding keys.
 #[derive(Debug)]
@@ -54,8 +60,14 @@ impl BatchesInFlight {
         }
     }
 
-    /// Waits until a batch may fall apart into this many `requests`. Cancel safe.
-    pub(crate) async fn unbatch(&self, requests: usize) -> Option<SemaphorePermit<'_>> {
+    /// Waits until a batch with this `timeout` may fall apart into this many `requests`. Cancel safe.
+    pub(crate) async fn unbatch(&self, requests: usize, timeout: Duration) -> Option<SemaphorePermit<'_>> {
+        let in_flight = usize::from(MAX_UNBATCHED) - self.unbatched.available_permits();
+        if in_flight > 0 && in_flight + requests > UNBATCHED_AT_ONCE {
+            // A broker with little capacity responds to its first request soon, and the batch can then stay
+            // whole. A longer wait would leave too little time at a broker that is slow to respond.
+            sleep(timeout / 10).await;
+        }
         let requests = u16::try_from(requests).unwrap_or(u16::MAX).min(MAX_UNBATCHED);
         self.unbatched.acquire_many(requests.into()).await.ok()
     }
@@ -72,4 +84,6 @@ impl Drop for BatchPermit {
 /// Partly filled batches wait while at least this many batches are in flight.
 const MAX_IN_FLIGHT: usize = 4;
 /// One default batch. Later batches queue behind these requests, so even a weak broker must finish them soon.
-const MAX_UNBATCHED: u16 = 256;
+const UNBATCHED_AT_ONCE: usize = 256;
+/// Far below the 10,000 sends that a broker queues, and the transport's default limits.
+const MAX_UNBATCHED: u16 = 1_024;

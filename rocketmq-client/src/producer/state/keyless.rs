@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use tokio::sync::Notify;
+
 use super::topic_table::TopicTable;
 use crate::{
     cluster::routes::Routes,
@@ -17,13 +19,15 @@ use crate::{
 pub(crate) struct KeylessTopics {
     /// For each topic and broker, whether the broker has stored a single message, or has only failed them.
     topics: Mutex<TopicTable<BTreeMap<Arc<str>, bool>, MIN_TOPICS>>,
+    /// Notified when a broker has stored its first single message of a topic.
+    accepted: Notify,
     /// A topic counts as in use while its route is cached.
     routes: Routes,
 }
 
 impl KeylessTopics {
     pub(crate) fn new(routes: Routes) -> Self {
-        Self { topics: Mutex::default(), routes }
+        Self { topics: Mutex::default(), accepted: Notify::new(), routes }
     }
 
     /// Whether `broker` has stored a single message of `topic`. `None` if none has had its outcome there.
@@ -35,6 +39,17 @@ impl KeylessTopics {
     pub(crate) fn accepting_broker(&self, topic: &str) -> Option<Arc<str>> {
         let topics = self.topics.lock();
         topics.by_name.get(topic)?.iter().find(|(_, has_stored)| **has_stored).map(|(name, _)| name.clone())
+    }
+
+    /// Waits until any broker has stored a single message of `topic`. Cancel safe.
+    pub(crate) async fn until_accepted(&self, topic: &str) {
+        loop {
+            let accepted = self.accepted.notified();
+            if self.accepting_broker(topic).is_some() {
+                return;
+            }
+            accepted.await;
+        }
     }
 
     /// Records the `outcome` of a `message` that was sent alone.
@@ -50,7 +65,12 @@ impl KeylessTopics {
             Some(brokers) => brokers,
             None => topics.add(queue.topic(), |topic, _| self.routes.cached_whole(topic).is_some()),
         };
-        *brokers.entry(Arc::clone(queue.shared_broker())).or_default() |= outcome.is_ok();
+        let has_stored = brokers.entry(Arc::clone(queue.shared_broker())).or_default();
+        if outcome.is_ok() && !*has_stored {
+            *has_stored = true;
+            drop(topics);
+            self.accepted.notify_waiters();
+        }
     }
 }
 
