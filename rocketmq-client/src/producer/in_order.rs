@@ -7,7 +7,7 @@ use tokio::task::coop::consume_budget;
 use super::{
     handle::Producer,
     outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
-    state::sharding_keys::ListPauses,
+    state::list_pauses::ListPauses,
     submit::Submission,
 };
 use crate::message::Message;

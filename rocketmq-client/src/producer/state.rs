@@ -5,6 +5,7 @@ pub(super) mod batcher;
 pub(super) mod compressor;
 pub(super) mod in_flight;
 pub(super) mod keyless;
+pub(super) mod list_pauses;
 pub(super) mod permits;
 pub(super) mod sharding_keys;
 mod size_limit;

@@ -32,8 +32,9 @@ use super::{
         ProducerState,
         batch::{BatchEntry, BatchSlot},
         batcher::{Joining, NotJoined},
+        list_pauses::ListPauses,
         permits::SendPermit,
-        sharding_keys::{ListPauses, PausedKey},
+        sharding_keys::PausedKey,
         window::{Advance, FullWindow, WaitPlaces},
     },
 };

@@ -27,7 +27,7 @@ use tracing::Span;
 
 use super::{
     in_flight::{BatchPermit, BatchesInFlight},
-    sharding_keys::ListPauses,
+    list_pauses::ListPauses,
 };
 use crate::{
     message::{Message, UniqueKey},

@@ -14,7 +14,6 @@ use super::batch::BatchEntry;
 use crate::{
     message::queue::MessageQueue,
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
-    runtime::sync::Mutex,
 };
 
 /// A sharding key that a failure has paused. [`Producer::submit`](crate::Producer::submit) refuses its
@@ -37,7 +36,7 @@ pub(super) struct ShardingKeys {
     /// For each key with unfinished messages: their queue and their count.
     unfinished: HashMap<Box<str>, (MessageQueue, usize)>,
     /// The keys that the failure of an accepted message has paused. They are never forgotten.
-    failed: PausesByKey,
+    failed: BTreeMap<Arc<str>, Pause>,
     /// The keys that a refusal has paused, each with its position in `refusals`.
     refused: BTreeMap<Arc<str>, (Pause, u64)>,
     /// The same keys, oldest first.
@@ -46,18 +45,12 @@ pub(super) struct ShardingKeys {
 
 /// The id of the message that has paused a key, and whether it may have been stored.
 type Pause = (Arc<str>, Certainty);
-type PausesByKey = BTreeMap<Arc<str>, Pause>;
-
-/// The keys, by topic, that failures have paused for the rest of one list of `send_in_order`.
-#[derive(Default)]
-pub(crate) struct ListPauses(Mutex<BTreeMap<Arc<str>, PausesByKey>>);
 
 impl ShardingKeys {
     /// Returns the `KeyPaused` error if the accepted `entry` is behind a failed message. A refusal does not
     /// count, since the refused message came later.
     pub(super) fn pause_of(&self, entry: &BatchEntry) -> Option<SendErrorKind> {
-        let of_list =
-            || entry.list.as_ref()?.0.lock().get(entry.message.topic())?.get(entry.key()).map(paused);
+        let of_list = || entry.list.as_ref()?.pause_of(&entry.message);
         self.failed.get(entry.key()).map(paused).or_else(of_list)
     }
 
@@ -92,15 +85,11 @@ impl ShardingKeys {
 
     /// Pauses the key of an accepted `entry` that has failed, for its list or else for the producer.
     pub(super) fn pause(&mut self, entry: &BatchEntry, cause: &SendErrorKind) {
-        let SendErrorKind::KeyPaused { message_id, certainty } = cause else { return };
-        let pause = || (Arc::clone(message_id), *certainty);
         if let Some(list) = &entry.list {
-            let mut topics = list.0.lock();
-            let keys = topics.entry(Arc::clone(entry.message.shared_topic())).or_default();
-            keys.entry(entry.key().into()).or_insert_with(pause);
-        } else {
+            list.pause(&entry.message, cause);
+        } else if let SendErrorKind::KeyPaused { message_id, certainty } = cause {
             self.forget_refusal(entry.key());
-            self.failed.entry(entry.key().into()).or_insert_with(pause);
+            self.failed.entry(entry.key().into()).or_insert_with(|| (Arc::clone(message_id), *certainty));
         }
     }
 

@@ -9,9 +9,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Problems, Retries,
     arrivals::Arrivals,
     transfer::{OriginalKey, Outcome, Selection, Transfer},
+    waiting::{Problems, Retries},
 };
 use crate::{commands::copy::cluster::MAX_READERS, error::CommandError, output::stderr};
 
