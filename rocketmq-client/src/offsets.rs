@@ -301,6 +301,7 @@ impl Offsets {
 
     /// Like [`committed`](Self::committed), but with one plain request for each queue. Version 4 may then
     /// report a missing offset as 0.
+    #[cfg(feature = "cli")]
     pub(crate) async fn committed_or_zero(
         &self,
         group: &str,

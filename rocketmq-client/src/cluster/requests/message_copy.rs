@@ -125,6 +125,7 @@ impl<'a> MessageCopy<'a> {
     }
 
     /// Adds `properties`, which replace those of the same names.
+    #[cfg(feature = "cli")]
     pub(crate) fn with_properties(self, properties: &'a [(&'a str, &'a str)]) -> Self {
         Self { added: properties, ..self }
     }
