@@ -53,7 +53,8 @@ async fn retries_leave_a_topic_with_a_plus_get_their_group_and_never_become_dead
     let (code, text) = words(&format!("{into} --groups locked")).await;
     assert!(code == Some(1) && text.contains("the group holds a queue lock"), "{text}");
     cluster.request(0, UNLOCK_BATCH_MQ, &[], lock).unwrap();
-    let (code, text) = words(&format!("{into} --groups locked,popping")).await;
+    // The retry that was copied to this side belongs to the other topic, and stays.
+    let (code, text) = words(&format!("{into} --groups locked,popping --abandon-retries")).await;
     assert!(code == Some(0) && text.contains("copied 2 retries"), "{text}");
     cluster.register_again().unwrap();
     for topic in ["%RETRY%locked", "%RETRY%popping_in"] {

@@ -115,9 +115,9 @@ async fn brokers_without_a_timer_are_asked_once_and_stay_healthy() {
     assert!(format!("{producer:?}").contains("asked_last: []"), "{producer:?}");
 }
 
-/// Message `number` with 2 kB.
+/// Message `number` with 2 kB. It has a key, so that even the first batches stay whole.
 fn large(number: usize) -> Message {
-    Message::new("orders", format!("{number:02000}"))
+    Message::new("orders", format!("{number:02000}")).with_keys(["key"])
 }
 
 #[tokio::test(start_paused = true)]

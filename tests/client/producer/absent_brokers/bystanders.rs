@@ -138,7 +138,7 @@ async fn a_refusal_in_an_outage_pauses_its_key_and_reaches_flush() {
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn only_the_oldest_refusals_are_forgotten_and_the_topic_never_stops() {
-    let (producer, servers) = started(|it| it.select_queue(|key, _| key.parse().unwrap_or(1))).await;
+    let (producer, servers) = started(|it| it.select_queue(|key, _| key.parse().unwrap_or(1) % 3)).await;
     servers.change(route("ac")).await;
     producer.submit(keyed(1)).await.unwrap().await.unwrap_err();
     let (log, _waiting) = (LogSink::install(), producer.submit(order(0)).await.unwrap());
