@@ -51,7 +51,9 @@ pub(crate) async fn batch(it: &Fixture) -> Result<Support> {
 pub(crate) async fn auto_batch(it: &Fixture) -> Result<Support> {
     it.create().await?;
     let producer = it.producer()?.auto_batch(AutoBatch::default()).build()?;
-    let receipts = try_join_all((0..50).map(|number| producer.send(it.message(number)))).await?;
+    // Messages without keys are batched only after the broker has stored a single one.
+    let mut receipts = vec![producer.send(it.message(0)).await?];
+    receipts.extend(try_join_all((1..50).map(|number| producer.send(it.message(number)))).await?);
     let read = it.read(50).await?;
     for (number, receipt) in receipts.iter().enumerate() {
         let read = &read[usize::try_from(receipt.queue_offset())?];
