@@ -1,6 +1,7 @@
 //! The public handle of a transport.
 
 pub(crate) mod call;
+mod channel_sets;
 mod channels;
 pub(crate) mod close;
 pub(crate) mod pending;
@@ -18,6 +19,7 @@ use tokio::{runtime::Handle, time::Instant};
 
 use self::{
     call::{Call, RequestFuture},
+    channel_sets::{ChannelSets, Dedicated},
     channels::Channels,
     close::{CloseReport, close},
     pending::{Completed, PendingResponse},
@@ -62,7 +64,8 @@ pub struct Written {
 
 /// Sends requests to any number of peers, multiplexed over one connection per peer.
 ///
-/// Requests with large responses can use a second connection; see [`bulk`](Self::bulk).
+/// Requests with large responses can use further connections; see [`bulk`](Self::bulk) and
+/// [`dedicated`](Self::dedicated).
 ///
 /// Cheap to clone. Connections are opened by the first request that needs them. Dropping the last handle
 /// closes them and stops all background tasks; use [`close`](Self::close) to shut down gracefully. A
@@ -102,9 +105,8 @@ pub struct Written {
 pub struct Transport {
     /// The channels that carry the requests of this handle.
     pub(crate) channels: Arc<Channels>,
-    /// The ordinary and the bulk channels. They share the client limit, tasks, connection numbering and close
-    /// signal.
-    all: [Arc<Channels>; 2],
+    all: Arc<ChannelSets>,
+    _dedicated: Option<Arc<Dedicated>>,
 }
 
 impl Transport {
@@ -131,8 +133,8 @@ impl Transport {
     /// [longer frames](TransportConfig::max_frame_bytes). The peer does not associate it with registrations
     /// made on the ordinary connection.
     ///
-    /// [`usage`](Self::usage), [`in_flight`](Self::in_flight) and [`close`](Self::close) on either handle
-    /// cover both kinds of connections. Methods that take a peer apply only to the handle's own connection.
+    /// [`usage`](Self::usage), [`in_flight`](Self::in_flight) and [`close`](Self::close) on any handle
+    /// cover all kinds of connections. Methods that take a peer apply only to the handle's own connection.
     /// All bulk handles of a transport share their connections.
     ///
     /// # Examples
@@ -146,8 +148,19 @@ impl Transport {
     /// ```
     #[must_use]
     pub fn bulk(&self) -> Self {
-        let [_, bulk] = &self.all;
-        Self { channels: Arc::clone(bulk), all: self.all.clone() }
+        Self { channels: Arc::clone(&self.all.bulk), all: Arc::clone(&self.all), _dedicated: None }
+    }
+
+    /// Returns a handle like [`bulk`](Self::bulk), but with connections that only its own clones use. This
+    /// helps with a peer that limits each connection.
+    ///
+    /// A connection closes after `max_idle` without a request, or after the limit for bulk connections if
+    /// that is shorter. Dropping the last clone closes the connections at once, so late responses are lost.
+    #[must_use]
+    pub fn dedicated(&self, max_idle: Duration) -> Self {
+        let dedicated = self.all.add_dedicated(max_idle);
+        let channels = Arc::clone(&dedicated.channels);
+        Self { channels, all: Arc::clone(&self.all), _dedicated: Some(Arc::new(dedicated)) }
     }
 
     /// Sends `request` to `peer` and waits for its response.
@@ -459,8 +472,7 @@ impl Transport {
     /// Returns the current usage by admission level and peer.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let [ordinary, bulk] = &self.all;
-        ordinary.usage().with_bulk(bulk.usage())
+        self.all.usage()
     }
 
     /// Returns a snapshot of up to `max` requests that are in flight or remembered for a late response. The
@@ -468,7 +480,7 @@ impl Transport {
     #[must_use]
     pub fn in_flight(&self, max: usize) -> InFlight {
         let mut in_flight = InFlight::default();
-        for channel in self.all.iter().flat_map(|channels| channels.list()) {
+        for channel in self.all.channels() {
             channel.add_in_flight(&mut in_flight, max);
         }
         in_flight
@@ -560,9 +572,7 @@ impl TransportBuilder {
             tasks: Tasks::new(self.runtime.or_else(|| Handle::try_current().ok())),
             metrics: Metrics::new(),
         };
-        let bulk_deps = ChannelDeps { config: Arc::new(deps.config.for_bulk()), ..deps.clone() };
-        let bulk = Arc::new(Channels::new(bulk_deps, budget.clone()));
-        let channels = Arc::new(Channels::new(deps, budget));
-        Ok(Transport { all: [Arc::clone(&channels), bulk], channels })
+        let all = Arc::new(ChannelSets::new(deps, budget));
+        Ok(Transport { channels: Arc::clone(&all.ordinary), all, _dedicated: None })
     }
 }

@@ -27,30 +27,30 @@ impl Usage {
         self.client.is_idle() && self.peers.iter().all(PeerUsage::is_idle)
     }
 
-    /// Adds the usage of the bulk connections, so that each peer has one entry. The client level already
-    /// includes them.
-    pub(crate) fn with_bulk(mut self, bulk: Self) -> Self {
-        self.forgotten.add(bulk.forgotten);
-        let mut bulk: HashMap<_, _> =
-            bulk.peers.into_iter().map(|usage| (usage.peer.clone(), usage)).collect();
+    /// Adds the usage of `other` connections of the same transport, so that each peer has one entry. The
+    /// client level already includes them.
+    pub(crate) fn merge(mut self, other: Self) -> Self {
+        self.forgotten.add(other.forgotten);
+        let mut others: HashMap<_, _> =
+            other.peers.into_iter().map(|usage| (usage.peer.clone(), usage)).collect();
         for usage in &mut self.peers {
-            if let Some(of_bulk) = bulk.remove(&usage.peer) {
-                usage.add(&of_bulk);
+            if let Some(other) = others.remove(&usage.peer) {
+                usage.add(&other);
             }
         }
-        self.peers.extend(bulk.into_values());
+        self.peers.extend(others.into_values());
         self
     }
 }
 
-/// The usage of one peer, over its ordinary and its [bulk](crate::Transport::bulk) connections.
+/// The usage of one peer, over its ordinary, [bulk](crate::Transport::bulk) and
+/// [dedicated](crate::Transport::dedicated) connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerUsage {
     /// The peer, as configured.
     pub peer: Peer,
-    /// The number of open connections. At most one ordinary and one bulk connection accept requests; the
-    /// others are draining.
+    /// The number of open connections, including those that are draining.
     pub connections: usize,
     /// Data requests and long polls.
     pub used: Used,

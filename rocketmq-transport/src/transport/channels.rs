@@ -91,6 +91,15 @@ impl Channels {
         Usage { client: self.budget.used(), peers, forgotten }
     }
 
+    /// The counters of all channels, including evicted ones.
+    pub(crate) fn counters(&self) -> Counters {
+        let all = self.all.lock();
+        let (channels, mut sum) = (Vec::from_iter(all.channels.values().cloned()), all.evicted);
+        drop(all);
+        channels.iter().for_each(|channel| sum.add(channel.counts().counters));
+        sum
+    }
+
     /// Restarts the maintenance task (the keeper) if `channel` lacks one. A keeper is lost along with its
     /// runtime, which all keepers share, so this restarts them for every channel.
     pub(crate) fn ensure_keeper(self: &Arc<Self>, channel: &Arc<Channel>) {

@@ -1,10 +1,8 @@
 //! Graceful shutdown of a transport.
 
-use std::sync::Arc;
-
 use tokio::time::Instant;
 
-use super::channels::Channels;
+use super::channel_sets::ChannelSets;
 use crate::{
     channel::ChannelDeps, connect::until, core::pending::RequestCounts, runtime::tasks::TASK_END_GRACE,
 };
@@ -23,12 +21,12 @@ pub struct CloseReport {
 
 /// Closes all channels, and fails the requests still in flight at `bound`;
 /// [`Transport::close`](crate::Transport::close) documents it.
-pub(crate) async fn close(channels: &[Arc<Channels>; 2], bound: Option<Instant>) -> CloseReport {
-    // The ordinary and the bulk channels share both.
-    let ChannelDeps { closed, tasks, .. } = &channels[0].deps;
+pub(super) async fn close(sets: &ChannelSets, bound: Option<Instant>) -> CloseReport {
+    // All sets share both.
+    let ChannelDeps { closed, tasks, .. } = &sets.ordinary.deps;
     // Signal first, so that a channel created after the listing below opens no connection.
     closed.close();
-    let all = Vec::from_iter(channels.iter().flat_map(|channels| channels.list()));
+    let all = sets.channels();
     let mut before = RequestCounts::default();
     for channel in &all {
         before.add(channel.counts());

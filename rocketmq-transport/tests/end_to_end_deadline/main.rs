@@ -22,6 +22,7 @@ mod checks;
 mod closing;
 mod connecting;
 mod deadline;
+mod dedicated;
 mod draining;
 mod dropped;
 #[cfg(target_os = "linux")]
