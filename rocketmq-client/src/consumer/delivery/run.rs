@@ -18,6 +18,11 @@
 //!    waits for the handler.
 //! 3. The worker polls the future until it ends or times out, or until the supervisor stops it.
 //! 4. The supervisor acks the message, fails it or takes it back, and counts that outcome for the report.
+//!
+//! # Why workers do not receive messages themselves
+//!
+//! That would save at most about 1.5 µs of CPU time per message. Workers would have to call the application's
+//! function under a lock, and a handler that computes could strand the worker that it has just woken.
 
 use std::{fmt, num::NonZeroUsize, pin::pin, sync::Arc};
 
