@@ -22,7 +22,7 @@ use crate::{
 ///
 /// Everything created from a client shares its connections, routes and heartbeats, so a process usually needs
 /// only one client. Consumers fetch messages over a second connection to each broker, so that a backlog does
-/// not delay other responses.
+/// not delay other responses. At a proxy that drops responses, they read a backlog over up to 32 more.
 ///
 /// `Client` is cheap to clone. Producers and consumers keep their client alive. Dropping the last of all
 /// these handles closes the connections and stops the background tasks. Like a [`Producer`](crate::Producer),
@@ -137,7 +137,7 @@ impl Client {
 
     /// Returns the resources in use by requests, including the message bodies kept for retries.
     ///
-    /// The two connections to a broker share one entry.
+    /// All connections to a broker share one entry.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.transport.usage()

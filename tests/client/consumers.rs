@@ -24,6 +24,7 @@ mod ordered_batches;
 mod ordered_throughput;
 mod pipelining;
 mod possible_losses;
+mod proxy_connections;
 mod proxy_drops;
 mod rate_and_concurrency;
 mod readiness;

@@ -110,6 +110,7 @@ impl Relay {
         let shared = Arc::new(RelayShared {
             servers: servers.to_vec(),
             next_server: AtomicUsize::new(0),
+            max_connections: AtomicUsize::new(usize::MAX),
             filter,
             delay_ns: AtomicU64::new(0),
             bytes_left: [usize::MAX; 2].map(AtomicUsize::new),
@@ -181,6 +182,8 @@ struct RelayShared {
     /// Connections go to these in turn, skipping those that refuse.
     servers: Vec<SocketAddr>,
     next_server: AtomicUsize,
+    /// Further connections are closed at once.
+    max_connections: AtomicUsize,
     filter: Option<Arc<dyn FrameFilter>>,
     /// The delay of one direction.
     delay_ns: AtomicU64,
@@ -208,6 +211,9 @@ impl RelayShared {
         match &mut *self.connections() {
             Some(connections) => {
                 connections.retain(|connection| connection.strong_count() > 0);
+                if connections.len() >= self.max_connections.load(Relaxed) {
+                    return Ok(());
+                }
                 connections.push(Arc::downgrade(&sockets));
             }
             None => return Ok(()),

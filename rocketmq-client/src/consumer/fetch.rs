@@ -38,6 +38,7 @@ mod earliest;
 pub(super) mod fetcher;
 pub(super) mod hook;
 mod identity;
+mod link;
 pub(super) mod load;
 pub(super) mod loss;
 pub(super) mod puller;

@@ -43,12 +43,15 @@ impl Calls {
         lock(&self.0).len()
     }
 
-    fn duplicates(&self) -> usize {
-        let calls = lock(&self.0);
-        calls.len() - BTreeSet::from_iter(calls.iter().map(|(record, _)| record)).len()
+    pub(super) fn records(&self) -> BTreeSet<usize> {
+        lock(&self.0).iter().map(|(record, _)| *record).collect()
     }
 
-    fn longest_pause(&self) -> Duration {
+    pub(super) fn duplicates(&self) -> usize {
+        self.len() - self.records().len()
+    }
+
+    pub(super) fn longest_pause(&self) -> Duration {
         lock(&self.0).windows(2).map(|pair| pair[1].1 - pair[0].1).max().unwrap_or_default()
     }
 }

@@ -1,11 +1,12 @@
 //! An in-memory network in which each group member has its own path to the brokers, with its own faults.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     future::pending,
     io,
     net::SocketAddr,
     num::NonZeroUsize,
+    ops::Range,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -72,6 +73,15 @@ pub(crate) struct Host {
 #[derive(Debug, Default)]
 pub(crate) struct Path {
     pub(crate) refuses_connections: bool,
+    /// Dials are refused while this many connections are open.
+    pub(crate) max_connections: Option<usize>,
+    pub(crate) refused_dials: usize,
+    /// The ids of the open connections, including those to name servers.
+    pub(crate) open: BTreeSet<usize>,
+    /// The connections whose requests are lost.
+    pub(crate) frozen: BTreeSet<usize>,
+    /// The ids of the queues whose requests are lost, as if their broker were frozen behind a proxy.
+    pub(crate) frozen_queues: Range<i64>,
     /// Whether dials hang.
     pub(crate) is_partitioned: bool,
     /// The addresses that lead to another server, or with `None` to no server.
@@ -112,6 +122,7 @@ pub(crate) struct Path {
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) broker: String,
+    pub(crate) connection: usize,
     pub(crate) request: Command,
     pub(crate) arrived: Instant,
     /// When the response left, and its status.
@@ -331,6 +342,7 @@ impl Host {
 
     async fn serve(self, server: Server, stream: Stream) {
         let id = self.cluster.connections.fetch_add(1, Ordering::Relaxed);
+        self.path().open.insert(id);
         let close = Arc::<Notify>::default();
         let connection = Connection {
             host: self.clone(),
@@ -358,6 +370,7 @@ impl Host {
             () = self.cluster.stopped(&server) => {}
             _ = serve(stream, SocketAddr::from(([127, 0, 0, 1], 1)), Arc::new(connection), config) => {}
         }
+        self.path().open.remove(&id);
         let linger = self.path().linger;
         wait(linger).await;
         self.cluster.brokers().forget_clients(|caller| caller.connection == id);
@@ -405,6 +418,11 @@ impl Connector for Host {
             if self.path().refuses_connections || self.cluster.brokers().is_down(&server) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
+            let path = &mut *self.path();
+            if path.max_connections.is_some_and(|max| path.open.len() >= max) {
+                path.refused_dials += 1;
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             let (near, far) = tokio::io::duplex(64 << 10);
             tokio::spawn(self.clone().serve(server, Stream::new(far, WriteReport::Exact)));
             Ok(Stream::new(near, WriteReport::Exact))
@@ -438,6 +456,12 @@ impl Connection {
             && index + 1 == path.seen.len()
         {
             return Some(fault);
+        }
+        let is_at_frozen_queue = |id: &str| id.parse().is_ok_and(|id| path.frozen_queues.contains(&id));
+        if path.frozen.contains(&self.id)
+            || (!path.frozen_queues.is_empty() && is_at_frozen_queue(&text(request, "queueId")))
+        {
+            return Some(Fault::Lose);
         }
         if path.faulty_broker.is_some_and(|broker| broker != self.server.broker) {
             return None;
@@ -519,6 +543,7 @@ impl Connection {
         let broker = self.server.broker.clone();
         exchanges.push(Exchange {
             broker,
+            connection: self.id,
             request: request.clone(),
             arrived: Instant::now(),
             response: None,

@@ -32,6 +32,22 @@ impl Balancer {
         self.0.address
     }
 
+    /// Changes the delay of all frames that arrive from now on.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.0.set_round_trip(round_trip);
+    }
+
+    /// Closes each new connection at once while `max` are open.
+    pub fn limit_connections(&self, max: usize) {
+        self.0.shared.max_connections.store(max, Relaxed);
+    }
+
+    /// The number of open connections.
+    #[must_use]
+    pub fn connections(&self) -> usize {
+        self.0.shared.connections().iter().flatten().filter(|sockets| sockets.strong_count() > 0).count()
+    }
+
     /// Gives the next turn to the proxy with this index.
     pub fn set_next(&self, proxy: usize) {
         self.0.shared.next_server.store(proxy, Relaxed);
@@ -48,7 +64,8 @@ struct SharedAddress {
 
 impl FrameFilter for SharedAddress {
     fn decide(&self, direction: Direction, mut frame: Vec<u8>) -> FrameFate {
-        if matches!(direction, Direction::Responses) {
+        // Only messages make a frame this long, and searching them would slow a backlog down.
+        if matches!(direction, Direction::Responses) && frame.len() < 16 << 10 {
             for proxy in &self.proxies {
                 while let Some(at) = frame.windows(proxy.len()).position(|bytes| bytes == proxy.as_bytes()) {
                     // All these ports have five digits, so the frame keeps its length.

@@ -473,7 +473,7 @@ pub const EVENTS: &[Event] = &[
         name: "proxy_dropping_responses",
         title: "the proxy seems to drop responses",
         party: Broker,
-        next: "Start the proxy with the options named in the log line.",
+        next: "Start the proxy with the options named in the log line, to avoid delays and further connections.",
     },
     Event {
         name: "replica_commit_failed",

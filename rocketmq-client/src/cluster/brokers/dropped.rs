@@ -8,8 +8,13 @@
 //! - A pull for stored messages is probed when its response is overdue: [`DroppedResponses::repeat`].
 //! - A long poll that the broker holds is probed after a backlog or a drop on its connection:
 //!   [`DroppedResponses::check_held`].
+//!
+//! After a drop, the pulls of a backlog avoid further ones by using [dedicated connections](super::pull_pool).
 
-use std::{future::ready, time::Duration};
+use std::{
+    future::{pending, ready},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
@@ -28,7 +33,7 @@ use crate::{
 pub(crate) struct DroppedResponses {
     /// The round-trip time of the last pull that the broker did not hold.
     round_trip: Mutex<Duration>,
-    /// When a hedged pull last completed before the original.
+    /// When a hedged pull last completed before an original on the shared connection.
     last_drop: Mutex<Option<Instant>>,
     /// Changes whenever the response to a held pull may have been dropped.
     signs: watch::Sender<()>,
@@ -53,26 +58,34 @@ impl DroppedResponses {
         }
     }
 
-    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it. Calls `on_drop` if a
-    /// hedged pull completes first.
+    /// Records that a response on the shared connection seems to be dropped.
+    pub(crate) fn record_drop(&self) {
+        *self.last_drop.lock() = Some(Instant::now());
+        self.signs.send_replace(());
+    }
+
+    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it, unless its response
+    /// `is_arriving`. Calls `on_overtaken` if a hedged pull completes first, after cancelling the others.
     pub(crate) async fn repeat<F: Future<Output = PullResult>>(
         &self,
-        send: impl Fn() -> F,
+        send: impl FnMut() -> F,
         probe: Probe<'_, '_>,
-        on_drop: impl FnOnce(),
+        is_arriving: impl Fn() -> bool,
+        on_overtaken: impl FnOnce(),
     ) -> PullResult {
         let overtaken = || async {
-            while self.ask_end(probe).await.is_err() {
+            while !is_arriving() && self.ask_end(probe).await.is_err() {
                 sleep(CHECK_DELAY).await
+            }
+            if is_arriving() {
+                pending().await
             }
         };
         let (result, is_repeat, sent) = first_response(self.hedge_delay(), send, overtaken).await;
         let response = result?;
         *self.round_trip.lock() = sent.elapsed();
         if is_repeat {
-            *self.last_drop.lock() = Some(Instant::now());
-            self.signs.send_replace(());
-            on_drop();
+            on_overtaken();
         }
         Ok(response)
     }
@@ -143,7 +156,7 @@ impl DroppedResponses {
 /// Returns the result, whether it came from a hedged request, and when that request was sent.
 async fn first_response<F: Future, W: Future<Output = ()>>(
     mut hedge_delay: Duration,
-    send: impl Fn() -> F,
+    mut send: impl FnMut() -> F,
     may_repeat: impl Fn() -> W,
 ) -> (F::Output, bool, Instant) {
     let mut requests = FuturesUnordered::new();

@@ -19,6 +19,9 @@
 //! another broker runs at that address. A route alone therefore counts only if it was looked up after the
 //! server was reached, when any new broker at the address has registered too. The exception is the first use
 //! of a broker, whose route has just been looked up.
+//!
+//! A dedicated connection to a proxy is optional, so only the first kind of evidence counts for it. One
+//! message shows that the proxy serves this cluster, and so covers all brokers and consumers.
 
 use std::sync::{Arc, Weak};
 
@@ -30,12 +33,13 @@ use tokio::time::{Instant, timeout};
 use super::{
     buffer::{Epoch, StoredMessage},
     fetcher::{Fetcher, Queue},
+    link::Link,
     request::PullTarget,
     verified::{ProbeResult, VerifiedBroker},
 };
 use crate::{
     cluster::{
-        brokers::address_check::AddressCheck,
+        brokers::{address_check::AddressCheck, pull_pool::Opening},
         requests::optional::optional_call,
         time_limit::{MAX_SILENCE, until_silence},
     },
@@ -45,6 +49,7 @@ use crate::{
     message::queue::MessageQueue,
     protocol::{
         admin::{broker_config::GetBrokerConfig, topic_stats::GetTopicStats},
+        consume::pull::{PullResponse, PullStatus},
         operation::{call, server_version},
         route::{BrokerData, TopicRoute},
     },
@@ -70,6 +75,26 @@ impl AddressCheck for Weak<Fetcher> {
 pub(super) async fn trusts_pulls(target: &PullTarget<'_>, sent: Instant) -> bool {
     let Queue { fetcher, name, .. } = target.queue;
     matches!(verify(fetcher, &fetcher.client.bulk, name, &target.peer, sent).await, Ok(true))
+}
+
+/// Opens a dedicated connection to the proxy of `target` in the background, and adds it to its pool if it
+/// returns a known message.
+pub(super) fn check_opening(target: &PullTarget<'_>, opening: Opening) {
+    let Queue { fetcher, name, .. } = target.queue;
+    let Some(known) = KnownMessage::newest(fetcher, name.broker()) else { return };
+    let peer = target.peer.clone();
+    fetcher.client.tasks.spawn(async move {
+        let Queue { fetcher, .. } = &known.queue;
+        let target = known.target(&peer);
+        let request = known.queue.pull_request(known.message.offset, &MessageFilter::All);
+        let pull = target.send_once(request, target.options, Link::Dedicated(&opening.lease));
+        let is_known = async { pull.await.is_ok_and(|response| known.is_in(response)) };
+        match fetcher.closing.run_until_cancelled(is_known).await {
+            Some(true) => opening.accept(),
+            Some(false) => opening.fail(),
+            None => {}
+        }
+    });
 }
 
 /// Whether the connection of `transport` to `peer` reaches the master or a replica of the queue's broker, for
@@ -234,18 +259,26 @@ impl KnownMessage {
 
     /// Whether the server at `peer` returns this message.
     async fn is_at(&self, peer: &Peer) -> Result<bool, OperationError> {
-        let Self { ref queue, epoch, message } = *self;
-        // Treat the server as the master, so that an offset reset reported to this pull is applied.
-        let target = PullTarget {
+        Ok(self.is_in(self.target(peer).peek(self.message.offset, &MessageFilter::All).await?))
+    }
+
+    fn target(&self, peer: &Peer) -> PullTarget<'_> {
+        let Self { ref queue, epoch, .. } = *self;
+        // Treat the server as the master, so that an offset reset reported to the pull is applied.
+        PullTarget {
             queue,
             epoch,
             id: BrokerData::MASTER,
             peer: peer.clone(),
             is_proxy: queue.is_proxied(),
             options: until_silence(),
-        };
-        let (status, response) = target.peek(message.offset, &MessageFilter::All).await?;
-        let found = Origin::of(status, &response, message.offset);
-        Ok(found.is_some_and(|origin| StoredMessage::at(message.offset, origin) == message))
+        }
+    }
+
+    /// Whether the response to a pull at the message's offset has this message.
+    fn is_in(&self, (status, response): (PullStatus, PullResponse)) -> bool {
+        let offset = self.message.offset;
+        Origin::of(status, &response, offset)
+            .is_some_and(|origin| StoredMessage::at(offset, origin) == self.message)
     }
 }

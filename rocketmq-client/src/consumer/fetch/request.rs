@@ -1,16 +1,23 @@
 //! Sends single pull requests to a master, a replica or a proxy, for the puller and for the loss and identity
 //! checks.
 
-use std::time::Duration;
+use std::{
+    mem,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Peer};
+use rocketmq_transport::{CallOptions, LateAnswer, Peer};
 use tokio::time::Instant;
 
-use super::{buffer::Epoch, fetcher::Queue, resets};
+use super::{buffer::Epoch, fetcher::Queue, link::Link, resets};
 use crate::{
     cluster::{
-        brokers::dropped,
+        brokers::{
+            dropped,
+            pull_pool::{Lease, Pool},
+        },
         requests::{optional::optional_call, queue_offsets::QueueOffsets},
         time_limit::until_silence,
     },
@@ -22,7 +29,7 @@ use crate::{
     protocol::{
         consume::pull::{PullRequest, PullResult, PullStatus},
         offsets::offset::MaxOffset,
-        operation::{Operation, exchange},
+        operation::{Operation, call_keeping_late},
         route::BrokerData,
     },
     runtime::futures::{BoxFuture, boxed},
@@ -57,12 +64,20 @@ impl<'a> PullTarget<'a> {
 
     /// The maximum number of pulls in flight for this queue.
     pub(super) fn max_pulls(&self) -> usize {
-        let fetcher = &self.queue.fetcher;
-        if self.is_proxy && fetcher.client.for_consumers.dropped.are_recent() {
+        if self.has_recent_drops() && self.pool().is_none() {
             1
         } else {
-            fetcher.settings.max_pulls
+            self.queue.fetcher.settings.max_pulls
         }
+    }
+
+    pub(super) fn has_recent_drops(&self) -> bool {
+        self.is_proxy && self.queue.fetcher.client.for_consumers.dropped.are_recent()
+    }
+
+    /// The dedicated connections to the server, if it is a proxy that needs them now.
+    pub(super) fn pool(&self) -> Option<Arc<Pool>> {
+        self.is_proxy.then(|| self.queue.fetcher.client.for_consumers.pull_pools.active(&self.peer))?
     }
 
     /// Long-polls for up to `messages` messages from `offset` that match `filter`. The broker holds the
@@ -81,7 +96,7 @@ impl<'a> PullTarget<'a> {
         };
         tokio::select! {
             biased;
-            result = self.send_once(request, self.options) => result,
+            result = self.send_once(request, self.options, Link::Shared) => result,
             // Recovers from a response that a proxy dropped. Boxed to keep the future small for direct pulls.
             result = async { boxed(check()).await }, if self.is_proxy => result,
         }
@@ -95,6 +110,19 @@ impl<'a> PullTarget<'a> {
         filter: &MessageFilter,
     ) -> PullResult {
         self.send(self.request_for(offset, messages, filter), options_with(Duration::ZERO)).await
+    }
+
+    /// Like [`pull_stored`](Self::pull_stored), over a dedicated connection to a proxy. An overdue pull is
+    /// hedged on the shared connection, since a load balancer may have led this one to a frozen proxy.
+    pub(super) async fn pull_dedicated(
+        &self,
+        lease: Lease,
+        offset: i64,
+        messages: usize,
+        filter: &MessageFilter,
+    ) -> PullResult {
+        let request = self.request_for(offset, messages, filter);
+        self.send_hedged(request, options_with(Duration::ZERO), Link::Dedicated(&lease), || {}).await
     }
 
     /// Pulls the first message from `offset` on that matches `filter`. The broker responds immediately.
@@ -111,18 +139,46 @@ impl<'a> PullTarget<'a> {
     /// response first, because the proxy has then probably dropped the pull's response.
     async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         if self.is_proxy {
-            let send = || self.send_once(request.clone(), options);
-            return boxed(self.queue.fetcher.client.for_consumers.dropped.repeat(
-                send,
-                &|| self.probe(),
-                || self.report_drop(),
-            ))
+            return boxed(async {
+                let late = OnceLock::new();
+                self.send_hedged(request, options, Link::Watched(&late), || self.report_drop(late.get()))
+                    .await
+            })
             .await;
         }
-        self.send_once(request, options).await
+        self.send_once(request, options, Link::Shared).await
     }
 
-    /// Queries the queue's end offset, on the same connection as the pulls.
+    /// Sends a pull over `link`, and hedges it on the shared connection. Calls `on_overtaken` if a hedged
+    /// pull completes first.
+    async fn send_hedged(
+        &self,
+        request: PullRequest<'_>,
+        options: CallOptions,
+        mut link: Link<'_>,
+        on_overtaken: impl FnOnce(),
+    ) -> PullResult {
+        // A probe queues behind a response on the shared connection, but overtakes a long one on any other.
+        let dedicated = if let Link::Dedicated(lease) = link { Some(lease.transport()) } else { None };
+        let last_received = || dedicated?.last_received(&self.peer);
+        let before = last_received();
+        let is_arriving = || last_received() != before;
+        let send = || self.send_once(request.clone(), options, mem::replace(&mut link, Link::Shared));
+        let on_overtaken = || {
+            // The missing response may have reported an offset reset.
+            self.queue.update(|state| state.stored.watch(Instant::now()));
+            on_overtaken();
+        };
+        self.queue
+            .fetcher
+            .client
+            .for_consumers
+            .dropped
+            .repeat(send, &|| self.probe(), is_arriving, on_overtaken)
+            .await
+    }
+
+    /// Queries the queue's end offset, on the shared connection.
     fn probe(&self) -> BoxFuture<'_, Result<Option<i64>, OperationError>> {
         boxed(async move {
             let client = &self.queue.fetcher.client;
@@ -133,24 +189,33 @@ impl<'a> PullTarget<'a> {
         })
     }
 
-    fn report_drop(&self) {
-        let fetcher = &self.queue.fetcher;
-        let peer = &self.peer;
-        // The dropped response may have reported an offset reset.
-        self.queue.update(|state| state.stored.watch(Instant::now()));
-        if fetcher.client.log.is_due(&format!("dropped {peer}")) {
+    /// Reports that the response `late` seems to be dropped. It is `None` if its pull was never sent.
+    fn report_drop(&self, late: Option<&LateAnswer>) {
+        let (fetcher, peer) = (&self.queue.fetcher, &self.peer);
+        let client = &fetcher.client;
+        client.for_consumers.dropped.record_drop();
+        if let Some(late) = late {
+            client.for_consumers.pull_pools.record_drop(peer, late.clone(), &client.transport, &client.tasks);
+        }
+        if client.log.is_due(&format!("dropped {peer}")) {
             tracing::warn!(
                 event = "proxy_dropping_responses", group = %fetcher.group, %peer, remedy = dropped::REMEDY,
-                "the proxy seems to drop responses: the pulls are being retried"
+                "the proxy seems to drop responses: the pulls are retried, and a backlog is read over up to 32 \
+                 more connections; the remedy avoids both"
             );
         }
     }
 
-    async fn send_once(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
+    pub(super) async fn send_once(
+        &self,
+        request: PullRequest<'_>,
+        options: CallOptions,
+        link: Link<'_>,
+    ) -> PullResult {
         let result = if self.is_master() {
-            resets::pull(self.queue, self.epoch, &self.peer, request, options).await
+            resets::pull(self.queue, self.epoch, link, &self.peer, request, options).await
         } else {
-            self.send_to_replica(request, options).await
+            self.send_to_replica(request, options, link).await
         };
         if self.is_proxy {
             self.queue.fetcher.client.for_consumers.dropped.record(&result);
@@ -158,16 +223,17 @@ impl<'a> PullTarget<'a> {
         result
     }
 
-    async fn send_to_replica(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
-        let transport = &self.queue.fetcher.client.bulk;
-        let offset = request.queue_offset;
-        let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
-        warn_if_queued(
-            &self.queue.fetcher.client.log,
-            &self.queue.fetcher.group,
-            &self.peer,
-            &completed.clock,
-        );
+    async fn send_to_replica(
+        &self,
+        request: PullRequest<'_>,
+        options: CallOptions,
+        link: Link<'_>,
+    ) -> PullResult {
+        let client = &self.queue.fetcher.client;
+        let (offset, call) = (request.queue_offset, request.request(Bytes::new()));
+        let on_late = |late| link.report_late(&late, client);
+        let completed = call_keeping_late(link.transport(client), &self.peer, call, options, on_late).await?;
+        warn_if_queued(&client.log, &self.queue.fetcher.group, &self.peer, &completed.clock);
         let (status, response) = request.read_response(&completed.response)?;
         let reported = completed.response.require("minOffset").unwrap_or(response.min_offset);
         let first = response.min_offset.max(reported);

@@ -29,6 +29,7 @@ use self::verdict::{Evidence, Verdict, decide};
 use super::{
     buffer::{Buffer, CommitBlock, Epoch, Move, Phase, QueueId, QueueState, Signal},
     fetcher::{Fetcher, Queue},
+    link::Link,
 };
 use crate::{
     cluster::time_limit::{MAX_SILENCE, until_silence},
@@ -83,16 +84,19 @@ pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: 
 pub(super) async fn pull(
     queue: &Queue,
     asked: Epoch,
+    link: Link<'_>,
     peer: &Peer,
     request: PullRequest<'_>,
     options: CallOptions,
 ) -> Result<(PullStatus, PullResponse), OperationError> {
     let Fetcher { client, group, window, .. } = &*queue.fetcher;
-    let on_late = |late| {
+    let on_late = |late: LateAnswer| {
+        link.report_late(&late, client);
         client.tasks.spawn(follow_late(late, Arc::clone(group), Arc::downgrade(window), queue.id, asked))
     };
     let call = request.request(Bytes::new());
-    let completed = operation::call_keeping_late(&client.bulk, peer, call, options, on_late).await?;
+    let completed =
+        operation::call_keeping_late(link.transport(client), peer, call, options, on_late).await?;
     warn_if_queued(&client.log, group, peer, &completed.clock);
     let (status, response) = request.read_response(&completed.response)?;
     if status == PullStatus::OffsetReset {
@@ -139,7 +143,7 @@ pub(super) async fn ask(queue: &Queue) {
     {
         let request = queue.pull_request(offset, &MessageFilter::All);
         // Errors are ignored, because the regular pulls report a failing broker.
-        drop(pull(queue, epoch, &master, request, until_silence()).await);
+        drop(pull(queue, epoch, Link::Shared, &master, request, until_silence()).await);
     }
 }
 
