@@ -67,68 +67,80 @@ impl Producer {
     /// Queues a message for sending, without waiting until it is stored. Submitted messages are sent in
     /// batches, and do not need a task each.
     ///
-    /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in submission
-    /// order, even across retries. Messages without a key may be stored in any order.
+    /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in the order in
+    /// which you submit them, even across retries. Messages without one may be stored in any order.
     ///
     /// **A message is submitted when this future returns `Ok`**, and its `timeout` starts then. Concurrent
-    /// calls are not ordered, and [`send`](Self::send) does not wait for submitted messages.
+    /// calls have no order. [`send`](Self::send) does not wait for submitted messages, and can overtake them.
     ///
     /// # Backpressure
     ///
-    /// The call waits for capacity, and for the route if it is not cached. The capacity is 32 KiB per second
-    /// of `timeout`, plus the bytes that brokers confirmed during the last quarter of a `timeout`, up to
-    /// [`max_submitted`](crate::ProducerBuilder::max_submitted). A slow link or an outage therefore makes the
-    /// call wait, and this wait has no time limit. If a route change has moved the key to another queue, the
-    /// call also waits for the key's earlier messages.
+    /// The call waits while the producer holds too many unconfirmed bytes, as happens on a slow link or in an
+    /// outage. **This wait has no time limit.** The call also waits for the topic's route if that is not
+    /// cached. If the sharding key has moved to another queue, it waits for that key's earlier messages.
     ///
-    /// The first messages without [keys](Message::with_keys) go alone, since a compacted topic refuses them
-    /// only then. Until one has its response, the call accepts one for each queue if they have sharding keys.
-    /// Until one is stored, it accepts 128 without sharding keys.
-    ///
-    /// This adapts to links of about 100 kB/s or more, but accepted messages can time out if the link
-    /// suddenly slows down. If slow responses limit the throughput, raise `timeout`. All topics share the
-    /// capacity, so give a topic its own producer if another topic's brokers must not hold it up.
+    /// The producer's capacity starts at 32 KiB for each second of `timeout`. It grows by the bytes that
+    /// brokers have confirmed in the last quarter of a `timeout`, up to
+    /// [`max_submitted`](crate::ProducerBuilder::max_submitted). This works on links of about 100 kB/s or
+    /// more, but submitted messages can time out if the link suddenly slows down. If slow responses limit
+    /// your throughput, raise `timeout`. All topics share the capacity, so one topic's slow brokers can hold
+    /// up the other topics. To prevent that, give each topic its own producer.
     ///
     /// # Batching
     ///
-    /// Messages without a key are batched as described for [`AutoBatch`](crate::AutoBatch), with up to 128
-    /// requests in flight. For messages with a key, each queue has one batch in flight and collects waiting
-    /// messages in a second batch. While the second batch is full, this call waits. A message therefore waits
-    /// for at most one request before its own, which counts as [`Stage::Admission`]. Choose a `timeout` of
-    /// more than twice the slowest response time, and a `max_in_flight` of at least the number of queues. A
-    /// large or delayed message fills a batch, so such messages may reach only half of the broker's rate.
+    /// Messages without a sharding key are batched as described for [`AutoBatch`](crate::AutoBatch), with up
+    /// to 128 requests in flight.
     ///
-    /// The task that sends a batch runs on a caller's runtime. If that runtime shuts down, the task moves to
-    /// the runtime of another caller whose messages it holds. If there is none, the messages fail with
-    /// [`SendErrorKind::Interrupted`]. The task keeps running after the producer is dropped, and
-    /// [`shutdown`](Self::shutdown) waits for it.
+    /// For messages with a sharding key, each queue has one batch in flight, and collects new messages in a
+    /// second batch. While the second batch is full, this call waits. A submitted message therefore waits for
+    /// at most one earlier request, and that time counts as [`Stage::Admission`]. Choose a `timeout` of more
+    /// than twice the slowest response time, and a `max_in_flight` of at least the number of queues. A large
+    /// or delayed message fills a whole batch, so such messages may reach only half of the broker's rate.
+    ///
+    /// A background task sends each batch, on the runtime of one of the callers. If that runtime shuts down,
+    /// the task moves to the runtime of another caller with a message in the batch. If there is no such
+    /// runtime, the messages fail with [`SendErrorKind::Interrupted`]. The task keeps running after the
+    /// producer is dropped, and [`shutdown`](Self::shutdown) waits for it.
+    ///
+    /// # The first messages of a topic
+    ///
+    /// A compacted topic needs [message keys](Message::with_keys), which are not the same as sharding keys.
+    /// Its broker refuses a single message that has none, but confirms the same message in a batch and never
+    /// delivers it. The producer therefore tests each topic by sending the first such messages alone.
+    /// Meanwhile, the call accepts only a few messages without message keys:
+    ///
+    /// - If they have sharding keys, it accepts one for each queue, until one has succeeded or failed at that
+    ///   queue's broker.
+    /// - Otherwise it accepts 128 at a time, until a broker has stored one.
     ///
     /// # Ordering after a failure
     ///
-    /// **A submitted message that fails pauses its key**, so that no later message overtakes it. Later
-    /// messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
-    /// [`resume_key`](Self::resume_key). Other keys are not affected, unless accepted messages have paused
-    /// 65,536 keys of the topic. [`send_in_order`](Self::send_in_order) handles this for a whole list.
+    /// **If a submitted message fails, its sharding key is paused**, so that no later message overtakes it.
+    /// Later messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
+    /// [`resume_key`](Self::resume_key). [`send_in_order`](Self::send_in_order) handles this for a whole
+    /// list. Other keys are not affected, unless such failures have paused 65,536 keys of the topic. The call
+    /// then refuses all of the topic's keys.
     ///
-    /// A retry keeps the first copies of its messages in order, but their [`Duplicates`](crate::Duplicates)
-    /// can be stored after later messages.
+    /// When a batch is retried, the first copy of each message stays in order. Its
+    /// [`Duplicates`](crate::Duplicates) can be stored after later messages.
     ///
-    /// If a broker rejects a batch, it is resent key by key and then message by message, so only the keys of
-    /// rejected messages are paused. A FIFO topic behind a proxy accepts only one key per request, which is
-    /// slower with many keys.
+    /// If a broker rejects a batch, the producer resends it key by key, and then message by message. It
+    /// pauses only the keys of the messages that are still rejected. Behind a proxy, a FIFO topic accepts
+    /// only one sharding key in each request, so sending is slower there if you use many keys.
     ///
     /// # Errors
     ///
-    /// Fails if the message is invalid, its key is paused or selects no queue, its topic has no route, or the
-    /// producer was shut down. The message is then not submitted, and **its key is not paused**. To keep the
-    /// order, submit no later message of that key before this one.
+    /// After an error, the message is not submitted. [`SendError::message`] gives it back to you, as it does
+    /// when the [`PendingSend`] fails.
     ///
-    /// It also fails at once in a [long outage](Self#while-a-broker-is-down) of the key's broker, except for
-    /// one message at a time, which is accepted and waits. **Such a refusal counts as a failure**: it pauses
-    /// the key, and [`flush`](Self::flush) reports it. Beyond 65,536 such pauses in a topic, the oldest are
-    /// forgotten, with the warning `paused_keys_forgotten`.
+    /// The call fails if the message is invalid, its topic has no route, or the producer was shut down. It
+    /// also fails if the sharding key is already paused or selects no queue. **These errors do not pause the
+    /// key.** To keep the order, hold back the key's later messages yourself.
     ///
-    /// [`SendError::message`] returns the message, as it does when the [`PendingSend`] fails.
+    /// In a [long outage](Self#while-a-broker-is-down) of a broker, the call accepts only one message at a
+    /// time for that broker's sharding keys, and refuses the others at once. **Such a refusal does pause the
+    /// key**, and [`flush`](Self::flush) reports it. A topic keeps up to 65,536 keys paused for this reason.
+    /// Beyond that, the producer resumes the oldest, and logs the warning `paused_keys_forgotten`.
     ///
     /// # Cancel safety
     ///
