@@ -171,11 +171,12 @@ impl ClientBuilder {
     /// shown in the consoles of hosted services. The prefix does not change the protocol.
     /// [`build`](Self::build) rejects other schemes, except for `dns://`.
     ///
-    /// `dns://namesrv.rocketmq:9876` stands for a name server at each address of that name, such as the pods
-    /// of a headless service. The client looks the name up on first use, then every 30 s, and whenever none
-    /// of its servers responds. The previous addresses stay in use until a lookup succeeds. TLS checks the
-    /// name, and not the address. `build` fails if the [`connector`](Self::connector) has no
-    /// [resolver](Connector::resolver), as with SOCKS5. Without the prefix, a name is one server.
+    /// `dns://namesrv.rocketmq:9876` stands for a name server at each IPv4 and each IPv6 address of that
+    /// name, such as the pods of a headless service. The client looks the name up on first use, then every
+    /// 30 s, and whenever none of its servers responds. The previous addresses stay in use until a lookup
+    /// succeeds. TLS checks the name, and not the address. `build` fails if the
+    /// [`connector`](Self::connector) has no [resolver](Connector::resolver), as with SOCKS5. Without the
+    /// prefix, a name is one server.
     pub fn namesrv(mut self, list: &str) -> Self {
         self.0.parse_name_servers(list);
         self
