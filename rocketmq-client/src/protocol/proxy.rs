@@ -61,7 +61,8 @@ pub(crate) fn lost_permission(remark: &str) -> Option<Status> {
     has_no_policy.then(|| (code::SERVICE_NOT_AVAILABLE, format!("{remark} ({NO_PERMISSION})").into()))
 }
 
-/// Whether the proxy knows no message type for the topic (`DefaultTopicMessageTypeValidator`).
+/// Whether the proxy cannot load the topic's message type, or that type is explicitly `UNSPECIFIED`
+/// (`DefaultTopicMessageTypeValidator`). A topic without a type counts as `NORMAL`.
 pub(super) fn lacks_topic_type(code: Code, remark: &str) -> bool {
     code == code::MESSAGE_ILLEGAL && remark.contains("expected type is UNSPECIFIED")
 }
@@ -90,7 +91,7 @@ const FORWARDED: [Code; 11] = [
 
 const NO_MASTER: &str = "the proxy knows no master of the broker";
 const NO_TYPE: &str =
-    "the proxy knows no type for the topic: the topic's brokers are down, or it has no message type";
+    "the proxy knows no type for the topic: the topic's brokers are down, or its type is UNSPECIFIED";
 const NO_USER: &str = "the proxy has lost the user: all brokers are down, or the user was deleted";
 const NO_PERMISSION: &str =
     "the proxy has lost the permission: all brokers were down, or the permission was revoked";

@@ -32,12 +32,8 @@ async fn copies_stay_compressed_behind_the_proxy() {
 async fn assert_copies_stay_compressed(cluster: &Cluster, target: SocketAddr, from: &str) {
     let to = format!("{from}-copy");
     cluster.create_topic(from, 1).expect("a running broker");
-    // The proxy accepts no message for a topic without a type.
-    match target == cluster.namesrv() {
-        true => cluster.create_topic(&to, 1),
-        false => cluster.create_typed_topic(&to, 1, "NORMAL"),
-    }
-    .expect("a running broker");
+    // The topic has no message type, which the proxy reads as `NORMAL`.
+    cluster.create_topic(&to, 1).expect("a running broker");
     for format in [CompressionFormat::Zlib, CompressionFormat::Lz4, CompressionFormat::Zstd] {
         let producer = started(producer(cluster.namesrv()).compression(format)).await;
         for number in 0..10 {

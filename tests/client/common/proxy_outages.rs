@@ -93,7 +93,7 @@ async fn keyless_sends_pass_a_broker_without_a_master_behind_a_proxy() {
 async fn a_served_producer_outlasts_each_outage_behind_a_proxy_and_its_errors_name_both_causes() {
     for (refusal, causes) in [
         (NO_MASTER, "no master"),
-        (NO_TYPE, "the topic's brokers are down, or it has no message type"),
+        (NO_TYPE, "the topic's brokers are down, or its type is UNSPECIFIED"),
         (NO_USER, "all brokers are down, or the user was deleted"),
         (NO_POLICY, "all brokers were down, or the permission was revoked"),
     ] {

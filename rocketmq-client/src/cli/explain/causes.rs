@@ -317,10 +317,10 @@ pub const CAUSES: &[Cause] = &[
         text: "The proxy lacks the topic's type, the user or a permission, which it loads from the brokers.",
         candidates: &[
             "the brokers are down, or have returned within the last minute",
-            "the topic has no message type, or the user or the permission was deleted",
+            "the topic's type is UNSPECIFIED, or the user or the permission was deleted",
         ],
-        remedy: "Start the brokers. If they are running, give the topic a message type, or restore the user \
-                 and its permissions.",
+        remedy: "Start the brokers. If they are running, change the topic's message type, or restore the \
+                 user and its permissions.",
         command: DOCTOR,
     },
     Cause {
