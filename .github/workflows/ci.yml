@@ -27,7 +27,7 @@ jobs:
     runs-on: ${{ matrix.system }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p rocketmq-client --features cli --bin rmq -- produce --embedded --topic demo --count 10000
@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install
       - run: python3 -m pip install --require-hashes --no-deps --target target/tools --requirement tests/scripts/tools.txt
       - run: target/tools/bin/cargo-deny check advisories
@@ -48,7 +48,7 @@ jobs:
     container: { image: "rust:trixie", options: --init }
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: git config --global safe.directory "$PWD" && rustup toolchain install
@@ -69,7 +69,7 @@ jobs:
     container: { image: "rust:trixie", options: --init }
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - run: git config --global safe.directory "$PWD" && rustup toolchain install
