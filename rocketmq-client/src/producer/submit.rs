@@ -79,12 +79,16 @@ impl Producer {
     /// outage. **This wait has no time limit.** The call also waits for the topic's route if that is not
     /// cached. If the sharding key has moved to another queue, it waits for that key's earlier messages.
     ///
-    /// The producer's capacity starts at 32 KiB for each second of `timeout`. It grows by the bytes that
-    /// brokers have confirmed in the last quarter of a `timeout`, up to
-    /// [`max_submitted`](crate::ProducerBuilder::max_submitted). This works on links of about 100 kB/s or
-    /// more, but submitted messages can time out if the link suddenly slows down. If slow responses limit
-    /// your throughput, raise `timeout`. All topics share the capacity, so one topic's slow brokers can hold
-    /// up the other topics. To prevent that, give each topic its own producer.
+    /// The limit on unconfirmed bytes is the sum of two parts, and never exceeds
+    /// [`max_submitted`](crate::ProducerBuilder::max_submitted):
+    ///
+    /// - 32 KiB for each second of `timeout`
+    /// - the bytes that brokers have confirmed recently, within the past `timeout / 4`
+    ///
+    /// This works on links of about 100 kB/s or more, but submitted messages can time out if the link
+    /// suddenly slows down. If slow responses limit your throughput, raise `timeout`. All topics share the
+    /// limit, so one topic's slow brokers can hold up the other topics. To prevent that, give each topic its
+    /// own producer.
     ///
     /// # Batching
     ///
@@ -94,8 +98,10 @@ impl Producer {
     /// For messages with a sharding key, each queue has one batch in flight, and collects new messages in a
     /// second batch. While the second batch is full, this call waits. A submitted message therefore waits for
     /// at most one earlier request, and that time counts as [`Stage::Admission`]. Choose a `timeout` of more
-    /// than twice the slowest response time, and a `max_in_flight` of at least the number of queues. A large
-    /// or delayed message fills a whole batch, so such messages may reach only half of the broker's rate.
+    /// than twice the slowest response time, and a `max_in_flight` of at least the number of queues.
+    ///
+    /// A large or delayed message needs a batch of its own. With many such messages, throughput may be only
+    /// half of what the broker can handle.
     ///
     /// A background task sends each batch, on the runtime of one of the callers. If that runtime shuts down,
     /// the task moves to the runtime of another caller with a message in the batch. If there is no such
@@ -105,13 +111,16 @@ impl Producer {
     /// # The first messages of a topic
     ///
     /// A compacted topic needs [message keys](Message::with_keys), which are not the same as sharding keys.
-    /// Its broker refuses a single message that has none, but confirms the same message in a batch and never
-    /// delivers it. The producer therefore tests each topic by sending the first such messages alone.
-    /// Meanwhile, the call accepts only a few messages without message keys:
+    /// If a message lacks them, the broker normally refuses it. In a batch, however, the broker confirms it
+    /// and never delivers it.
     ///
-    /// - If they have sharding keys, it accepts one for each queue, until one has succeeded or failed at that
-    ///   queue's broker.
-    /// - Otherwise it accepts 128 at a time, until a broker has stored one.
+    /// So the producer does not batch messages without message keys until it knows that the topic is not
+    /// compacted. Until then, `submit` accepts only a few of them at a time:
+    ///
+    /// | the messages have | `submit` accepts | until |
+    /// |---|---|---|
+    /// | a sharding key | one message per queue | a send to that queue's broker has succeeded or failed |
+    /// | no sharding key | 128 messages | any broker has stored a message |
     ///
     /// # Ordering after a failure
     ///
@@ -121,8 +130,8 @@ impl Producer {
     /// list. Other keys are not affected, unless such failures have paused 65,536 keys of the topic. The call
     /// then refuses all of the topic's keys.
     ///
-    /// When a batch is retried, the first copy of each message stays in order. Its
-    /// [`Duplicates`](crate::Duplicates) can be stored after later messages.
+    /// When a batch is retried, the first copy of each message stays in order. The retry can also store
+    /// [duplicates](crate::Duplicates), which may come after later messages.
     ///
     /// If a broker rejects a batch, the producer resends it key by key, and then message by message. It
     /// pauses only the keys of the messages that are still rejected. Behind a proxy, a FIFO topic accepts
@@ -139,8 +148,9 @@ impl Producer {
     ///
     /// In a [long outage](Self#while-a-broker-is-down) of a broker, the call accepts only one message at a
     /// time for that broker's sharding keys, and refuses the others at once. **Such a refusal does pause the
-    /// key**, and [`flush`](Self::flush) reports it. A topic keeps up to 65,536 keys paused for this reason.
-    /// Beyond that, the producer resumes the oldest, and logs the warning `paused_keys_forgotten`.
+    /// key**, and [`flush`](Self::flush) reports it. These keys have a separate limit of 65,536 per topic.
+    /// Exceeding it does not block the topic: the producer resumes the oldest key, and logs the warning
+    /// `paused_keys_forgotten`.
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,4 @@
-//! A backlog behind a proxy with default settings is read completely and in order, over dedicated connections.
+//! Behind a proxy with default settings, dedicated connections read a backlog completely and in order.
 
 use std::{collections::BTreeMap, time::Duration};
 

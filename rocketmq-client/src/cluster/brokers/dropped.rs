@@ -9,7 +9,7 @@
 //! - A long poll that the broker holds is probed after a backlog or a drop on its connection:
 //!   [`DroppedResponses::check_held`].
 //!
-//! After a drop, the pulls of a backlog avoid further ones by using [dedicated connections](super::pull_pool).
+//! After a drop, the pulls of a backlog move to [dedicated connections](super::pull_pool).
 
 use std::{
     future::{pending, ready},

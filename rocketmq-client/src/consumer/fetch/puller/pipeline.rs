@@ -7,8 +7,8 @@
 //! Each pull owns a [`Credit`], which reserves buffer capacity until it is dropped.
 //!
 //! At a proxy that drops responses, each pull borrows a [dedicated
-//! connection](crate::cluster::brokers::pull_pool). If none is free, the pull at the queue's position uses the
-//! shared connection, and further pulls wait.
+//! connection](crate::cluster::brokers::pull_pool). If none is free, the pull at the queue's position uses
+//! the shared connection, and further pulls wait.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
