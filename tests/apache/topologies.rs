@@ -19,6 +19,7 @@ mod pair;
 #[cfg(feature = "slow")]
 mod procedures;
 mod proxy;
+#[cfg(feature = "slow")]
 mod proxy_backlog;
 mod proxy_limits;
 mod proxy_outages;
