@@ -85,10 +85,10 @@ impl Producer {
     /// - 32 KiB for each second of `timeout`
     /// - the bytes that brokers have confirmed recently, within the past `timeout / 4`
     ///
-    /// This works on links of about 100 kB/s or more, but submitted messages can time out if the link
-    /// suddenly slows down. If slow responses limit your throughput, raise `timeout`. All topics share the
-    /// limit, so one topic's slow brokers can hold up the other topics. To prevent that, give each topic its
-    /// own producer.
+    /// The purpose of the limit is that every accepted message can be sent before its timeout. That needs a
+    /// link of about 100 kB/s or more, which does not suddenly slow down. If slow responses limit your
+    /// throughput, raise `timeout`. All topics share the limit, so one topic's slow brokers can hold up the
+    /// other topics. To prevent that, give each topic its own producer.
     ///
     /// # Batching
     ///
@@ -114,8 +114,8 @@ impl Producer {
     /// If a message lacks them, the broker normally refuses it. In a batch, however, the broker confirms it
     /// and never delivers it.
     ///
-    /// So the producer does not batch messages without message keys until it knows that the topic is not
-    /// compacted. Until then, `submit` accepts only a few of them at a time:
+    /// So at first, the producer sends such messages one per request. It starts batching them once it knows
+    /// that the topic accepts them. Until then, `submit` accepts only a few of them at a time:
     ///
     /// | the messages have | `submit` accepts | until |
     /// |---|---|---|
@@ -127,8 +127,8 @@ impl Producer {
     /// **If a submitted message fails, its sharding key is paused**, so that no later message overtakes it.
     /// Later messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
     /// [`resume_key`](Self::resume_key). [`send_in_order`](Self::send_in_order) handles this for a whole
-    /// list. Other keys are not affected, unless such failures have paused 65,536 keys of the topic. The call
-    /// then refuses all of the topic's keys.
+    /// list. Other keys are not affected. However, once failed messages have paused 65,536 keys of a topic,
+    /// `submit` refuses every key of that topic.
     ///
     /// When a batch is retried, the first copy of each message stays in order. The retry can also store
     /// [duplicates](crate::Duplicates), which may come after later messages.
@@ -148,8 +148,8 @@ impl Producer {
     ///
     /// In a [long outage](Self#while-a-broker-is-down) of a broker, the call accepts only one message at a
     /// time for that broker's sharding keys, and refuses the others at once. **Such a refusal does pause the
-    /// key**, and [`flush`](Self::flush) reports it. These keys have a separate limit of 65,536 per topic.
-    /// Exceeding it does not block the topic: the producer resumes the oldest key, and logs the warning
+    /// key**, and [`flush`](Self::flush) reports it. Refusals never block a whole topic. If they have
+    /// paused more than 65,536 of its keys, the producer resumes the oldest, and logs the warning
     /// `paused_keys_forgotten`.
     ///
     /// # Cancel safety
