@@ -85,8 +85,8 @@ impl Producer {
     /// - 32 KiB for each second of `timeout`
     /// - the bytes that brokers have confirmed recently, within the past `timeout / 4`
     ///
-    /// The purpose of the limit is that every accepted message can be sent before its timeout. That needs a
-    /// link of about 100 kB/s or more, which does not suddenly slow down. If slow responses limit your
+    /// The purpose of the limit is that every accepted message can be sent before its timeout. This works if
+    /// the link carries at least about 100 kB/s and does not suddenly slow down. If slow responses limit your
     /// throughput, raise `timeout`. All topics share the limit, so one topic's slow brokers can hold up the
     /// other topics. To prevent that, give each topic its own producer.
     ///
@@ -114,13 +114,12 @@ impl Producer {
     /// If a message lacks them, the broker normally refuses it. In a batch, however, the broker confirms it
     /// and never delivers it.
     ///
-    /// So at first, the producer sends such messages one per request. It starts batching them once it knows
-    /// that the topic accepts them. Until then, `submit` accepts only a few of them at a time:
+    /// At first, the producer cannot tell whether a topic is compacted. So on every topic, it starts by
+    /// sending messages without message keys one per request. `submit` accepts 128 of them at a time, until a
+    /// broker has stored one.
     ///
-    /// | the messages have | `submit` accepts | until |
-    /// |---|---|---|
-    /// | a sharding key | one message per queue | a send to that queue's broker has succeeded or failed |
-    /// | no sharding key | 128 messages | any broker has stored a message |
+    /// If these messages have a sharding key, `submit` accepts only one per queue. That lasts until the first
+    /// send to the queue's broker has ended, even in failure.
     ///
     /// # Ordering after a failure
     ///
@@ -148,9 +147,9 @@ impl Producer {
     ///
     /// In a [long outage](Self#while-a-broker-is-down) of a broker, the call accepts only one message at a
     /// time for that broker's sharding keys, and refuses the others at once. **Such a refusal does pause the
-    /// key**, and [`flush`](Self::flush) reports it. Refusals never block a whole topic. If they have
-    /// paused more than 65,536 of its keys, the producer resumes the oldest, and logs the warning
-    /// `paused_keys_forgotten`.
+    /// key**, and [`flush`](Self::flush) reports it. Keys that are paused in this way never block the
+    /// whole topic. The producer remembers up to 65,536 of them per topic. Beyond that, it resumes the key
+    /// that was paused first, and logs the warning `paused_keys_forgotten`.
     ///
     /// # Cancel safety
     ///
