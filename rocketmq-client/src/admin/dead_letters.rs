@@ -99,7 +99,8 @@ impl DeadLetterFilter {
         let mut offset = self.first_offset(broker, queue).await?;
         let mut end = i64::MAX;
         let read = |_, offset| boxed(async move { broker.pipelined().page(queue, offset).await });
-        let mut pages = ReadAhead::new(iter::once(offset..end).collect(), read);
+        let is_proxied = broker.admin.client.routes.is_proxy(&broker.peer);
+        let mut pages = ReadAhead::new(iter::once(offset..end).collect(), is_proxied, read);
         while offset < end && !found.is_truncated {
             let page = pages.page(0, offset).await?;
             broker.renew();

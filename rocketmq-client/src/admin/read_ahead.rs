@@ -3,6 +3,9 @@
 //! Only a page shows where the next one begins, so the offsets of later pages are guessed from the length of
 //! earlier ones. A page that begins too early is trimmed, and a gap is read when the reader reaches it. The
 //! reader therefore gets the same messages as without the guesses.
+//!
+//! Apache's proxy can [drop](crate::cluster::brokers::dropped) a response that overlaps another, and each
+//! drop costs a whole timeout. So after the first one, the pages are requested one at a time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +17,10 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 
 use super::{error::AdminError, outcome::MAX_READS};
 use crate::{
-    cluster::requests::queue_page::{PAGE_RECORDS, QueuePage},
+    cluster::requests::{
+        optional::is_unanswered,
+        queue_page::{PAGE_RECORDS, QueuePage},
+    },
     error::operation::OperationError,
     runtime::futures::{BoxFuture, boxed},
 };
@@ -39,12 +45,21 @@ pub(crate) struct ReadAhead<'a> {
     /// How many pages may be requested beyond the reader's. It grows with each page that the reader takes,
     /// and shrinks with each that was useless.
     depth: usize,
+    server: Server,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Server {
+    Broker,
+    Proxy,
+    DroppingProxy,
 }
 
 impl<'a> ReadAhead<'a> {
     /// `read` gets the index of a range, and an offset.
     pub(crate) fn new(
         ranges: Vec<Range<i64>>,
+        is_proxied: bool,
         read: impl Fn(usize, i64) -> BoxFuture<'a, PageResult> + Send + 'a,
     ) -> Self {
         Self {
@@ -56,6 +71,7 @@ impl<'a> ReadAhead<'a> {
             guessed: (0, i64::MIN),
             lengths: [PAGE_RECORDS.into(); 2],
             depth: 0,
+            server: if is_proxied { Server::Proxy } else { Server::Broker },
         }
     }
 
@@ -65,11 +81,7 @@ impl<'a> ReadAhead<'a> {
         let wanted = (index, offset);
         let page = match self.take_guess(wanted).await {
             Some(page) => page,
-            None => {
-                self.request(wanted);
-                self.guess_after(wanted);
-                self.take(wanted).await.inspect(|page| self.measure(offset, page))
-            }
+            None => self.take_new(wanted).await.inspect(|page| self.measure(offset, page)),
         };
         self.depth = page.as_ref().map_or(0, |page| {
             let range = &mut self.ranges[index];
@@ -78,6 +90,20 @@ impl<'a> ReadAhead<'a> {
             (self.depth + 1).min(MAX_READS - 1).min(MAX_BYTES_AHEAD / bytes.max(1))
         });
         page
+    }
+
+    /// Requests the `wanted` page. If a proxy drops it beside the guesses, requests it again alone.
+    async fn take_new(&mut self, wanted: Place) -> PageResult {
+        let before = self.server;
+        self.request(wanted);
+        self.guess_after(wanted);
+        let had_guesses = self.in_flight.len() > 1;
+        let page = self.take(wanted).await;
+        if page.is_ok() || !had_guesses || self.server == before {
+            return page;
+        }
+        self.request(wanted);
+        self.take(wanted).await
     }
 
     /// The `wanted` page, if a guess has covered it. Discards the guesses before it.
@@ -107,7 +133,7 @@ impl<'a> ReadAhead<'a> {
         self.guessed = self.guessed.max(wanted);
         // One long page, as across a gap in the offsets, says nothing about the next ones.
         let length = self.lengths[0].min(self.lengths[1]);
-        while self.requested.len() <= self.depth {
+        while self.requested.len() <= self.depth && self.server != Server::DroppingProxy {
             let (index, offset) = self.guessed;
             let next = offset.saturating_add(length);
             self.guessed = if next < self.ranges[index].end {
@@ -134,6 +160,11 @@ impl<'a> ReadAhead<'a> {
                 return page;
             }
             let (place, page) = self.in_flight.next().await.expect("the page was requested");
+            if self.server == Server::Proxy
+                && matches!(&page, Err(AdminError::Broker(failure)) if is_unanswered(failure.error()))
+            {
+                self.server = Server::DroppingProxy;
+            }
             self.arrived.insert(place, page);
         }
     }
@@ -205,7 +236,7 @@ mod tests {
             let ranges = Vec::from_iter(queues.iter().map(|stored| page_of(stored, 0, &sizes).offsets));
             let in_flight = AtomicUsize::new(0);
             let (queues, sizes, in_flight) = (&queues, &sizes, &in_flight);
-            let mut pages = ReadAhead::new(ranges.clone(), |index, offset| boxed(async move {
+            let mut pages = ReadAhead::new(ranges.clone(), false, |index, offset| boxed(async move {
                 assert!(in_flight.fetch_add(1, Relaxed) < MAX_READS);
                 sleep(Duration::from_millis(offset.unsigned_abs() % 7)).await;
                 in_flight.fetch_sub(1, Relaxed);

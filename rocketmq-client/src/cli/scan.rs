@@ -41,6 +41,7 @@ pub fn scan<'a>(
 ) -> ReadAhead<'a> {
     ReadAhead(read_ahead::ReadAhead::new(
         ranges.iter().map(|(_, range)| range.clone()).collect(),
+        ranges.iter().any(|(queue, _)| admin.client.routes.is_proxied(queue.topic())),
         move |index, offset| {
             boxed(async move {
                 let queue = &ranges[index].0;

@@ -1,13 +1,15 @@
 //! Behind Apache's proxy, a pull is resent if and only if its response was dropped.
 
-use rocketmq_client::{MessageFilter, MessageQueue};
+use std::time::Duration;
+
+use rocketmq_client::{MessageFilter, MessageQueue, cli::scan};
 use rocketmq_transport::test_support::LogSink;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::slow_cluster::{Calls, backlog, client_behind_link};
 use crate::support::{
     group_brokers::{Capacity, body_of},
-    group_network::{Cluster, Host, logged, member, started, within},
+    group_network::{Cluster, Fault, Host, logged, member, started, within},
     network::{MS, PULL},
     sweep,
     values::{MINUTE, SECOND, queue},
@@ -72,6 +74,41 @@ async fn the_backlog_of_one_group_does_not_stall_another_group_of_the_client() {
         assert!(!within(100 * MS, || calls.len() == 1).await, "the response was not dropped");
         assert!(within(8 * SECOND, || calls.len() == 1).await, "{queues}");
     }
+}
+
+/// The time that `rmq message read` needs for a queue of 100 long pages, of which it must miss none.
+async fn time_to_scan(prepare: impl FnOnce(&Host)) -> Duration {
+    let cluster = backlog(1, 3_200, 3_000);
+    let host = cluster.distant_host();
+    prepare(&host);
+    let (admin, ranges) = (host.client().build().unwrap().admin(), [(queue(0), 0..3_200)]);
+    // The command has looked the route up before.
+    admin.read_queue(&queue(0), 0).await.unwrap();
+    let (mut pages, mut offset, began) = (scan(&admin, &ranges, None), 0, Instant::now());
+    while offset < 3_200 {
+        if offset == 320 && !host.path().is_proxied {
+            host.fail(PULL, Fault::LoseOneResponse);
+        }
+        let page = pages.page(0, offset).await.unwrap();
+        assert_eq!(page.messages[0].as_ref().unwrap().queue_offset(), offset);
+        offset = page.next_offset;
+    }
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_stops_reading_ahead_only_at_a_proxy_that_drops_responses() {
+    let dropping = time_to_scan(|host| host.path().is_proxied = true).await;
+    assert!(dropping < 12 * SECOND, "{dropping:?}");
+    // One page at a time takes 100 round trips.
+    let tuned = time_to_scan(|host| {
+        host.path().is_proxied = true;
+        host.path().has_raised_marks = true;
+    })
+    .await;
+    assert!(tuned < 300 * MS, "{tuned:?}");
+    let broker = time_to_scan(|host| host.path().latency = 100 * MS).await;
+    assert!(broker < 12 * SECOND, "{broker:?}");
 }
 
 /// Each probe overtakes the waiting pulls, although none of them is lost.
