@@ -228,6 +228,30 @@ async fn pulls_at_a_frozen_proxy_are_hedged_on_the_shared_connection() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
+async fn a_pull_is_hedged_although_its_connection_has_received_another_frame() {
+    let reader = Reader::new(1, 20_000);
+    let _consumer = reader.start().await;
+    reader.until_open(16).await;
+    sleep(3 * SECOND).await;
+    assert!(reader.calls.len() < 15_000, "the backlog is ending");
+    reader.host.fail(PULL, Fault::LoseOneAndNotify);
+    reader.drain().await;
+    assert!(reader.calls.longest_pause() < 5 * SECOND, "{:?}", reader.calls.longest_pause());
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
+async fn a_saturated_link_gets_few_connections() {
+    let reader = Reader::new(16, 1_000);
+    let link = Link::new(reader.host.clone(), 2 * MS).with_socket_buffer(4 << 10);
+    link.set_bandwidth(500_000);
+    let _consumer = reader.start_with(&reader.host.client().connector(Arc::new(link)).build().unwrap()).await;
+    let most = reader.drain().await;
+    assert!(most <= USUAL + 16, "{most}");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_frozen_broker_leaves_the_other_queues_their_connections() {
     let reader = Reader::new(4, 20_000);
     let _consumer = reader.start().await;
@@ -240,13 +264,14 @@ async fn a_frozen_broker_leaves_the_other_queues_their_connections() {
     }
     reader.host.path().frozen_queues = 0..0;
     sleep(10 * SECOND).await;
-    // The lost commits have replaced the connection that carried them, so only those with pulls are counted.
-    let pulling = {
+    // The silence has replaced the usual connections, and the old ones are still open. Those carry other
+    // requests besides pulls.
+    let dedicated = {
         let path = reader.host.path();
-        let pulls = path.exchanges.iter().flatten().filter(|it| it.request.code().0 == PULL);
-        BTreeSet::from_iter(pulls.map(|it| it.connection)).intersection(&path.open).count()
+        let others = path.exchanges.iter().flatten().filter(|it| it.request.code().0 != PULL);
+        path.open.difference(&others.map(|it| it.connection).collect()).count()
     };
-    assert_eq!(pulling, 1 + 32);
+    assert_eq!(dedicated, 32);
     reader.drain().await;
 }
 

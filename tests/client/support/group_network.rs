@@ -14,14 +14,15 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use fastrand::Rng;
 use rocketmq_client::{
     Client, ClientBuilder, ConsumerReport, GroupConsumer, GroupConsumerBuilder, GroupDelivery, HandlerError,
     MessageFilter, MessageQueue, ReceivedMessage,
 };
 use rocketmq_transport::{
-    ClientHandle, Command, Connecting, Connector, DialOptions, Handler, Peer, Response, ServerConfig, Stream,
-    WriteReport, serve, test_support::LogSink,
+    ClientHandle, Code, Command, Connecting, Connector, DialOptions, Handler, Peer, Request, Response,
+    ServerConfig, Stream, WriteReport, serve, test_support::LogSink,
 };
 use tokio::{
     sync::Notify,
@@ -42,6 +43,7 @@ pub(crate) const GROUP: &str = "billing";
 pub(crate) const NAME_SERVER: &str = "ns";
 /// A wildcard that matches the code of any request to a broker.
 pub(crate) const ANY: i32 = -1;
+const UNKNOWN_REQUEST: i32 = 9_999;
 
 /// A name server at `ns:1`, and brokers at `<name>:1`. Replicas begin at `<name>:2`.
 #[derive(Clone, Debug)]
@@ -137,6 +139,9 @@ pub(crate) enum Fault {
     Lose,
     /// The next request is processed, but its response is lost.
     LoseOneResponse,
+    /// The next request is lost, but its connection gets another frame, as when a proxy reports a failure
+    /// under its own request id.
+    LoseOneAndNotify,
     /// The request is processed after this delay.
     Delay(Duration),
     /// The request is processed at once, but its response is delayed by this much.
@@ -468,7 +473,9 @@ impl Connection {
         }
         let code = if code == ROUTE || path.faults.contains_key(&code) { code } else { ANY };
         match *path.faults.get(&code)? {
-            Fault::RefuseOnce(_) | Fault::LoseOneResponse => path.faults.remove(&code),
+            Fault::RefuseOnce(_) | Fault::LoseOneResponse | Fault::LoseOneAndNotify => {
+                path.faults.remove(&code)
+            }
             fault => Some(fault),
         }
     }
@@ -521,6 +528,12 @@ impl Connection {
             Some(Fault::RefuseOnce(code)) => return Some(status(code, "")),
             Some(Fault::Lose) => return None,
             Some(Fault::LoseOneResponse) => return self.respond(request).await.and(None),
+            Some(Fault::LoseOneAndNotify) => {
+                wait(self.host.latency()).await;
+                let notice = Request { code: Code(UNKNOWN_REQUEST), header: &(), body: Bytes::new() };
+                self.caller.get()?.client.notify(&notice);
+                return None;
+            }
             Some(Fault::Delay(delay)) => (delay, Duration::ZERO),
             Some(Fault::DelayResponse(delay)) => (Duration::ZERO, delay),
             None => (self.host.latency(), self.host.latency()),

@@ -11,10 +11,7 @@
 //!
 //! After a drop, the pulls of a backlog move to [dedicated connections](super::pull_pool).
 
-use std::{
-    future::{pending, ready},
-    time::Duration,
-};
+use std::{future::ready, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
@@ -64,21 +61,35 @@ impl DroppedResponses {
         self.signs.send_replace(());
     }
 
-    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it, unless its response
-    /// `is_arriving`. Calls `on_overtaken` if a hedged pull completes first, after cancelling the others.
+    /// Whether the last pull took so long that the link or the broker must be saturated.
+    pub(crate) fn is_saturated(&self) -> bool {
+        *self.round_trip.lock() > SATURATED_ROUND_TRIP
+    }
+
+    /// Sends a pull that is not held, and hedges it whenever a probe overtakes it. Calls `on_overtaken` if a
+    /// hedged pull completes first, after cancelling the others.
+    ///
+    /// A probe also overtakes a long response on another connection. For such a pull, `last_received` tells
+    /// when its connection last had data, and the hedge waits until that has stopped.
     pub(crate) async fn repeat<F: Future<Output = PullResult>>(
         &self,
         send: impl FnMut() -> F,
         probe: Probe<'_, '_>,
-        is_arriving: impl Fn() -> bool,
+        last_received: impl Fn() -> Option<Instant>,
         on_overtaken: impl FnOnce(),
     ) -> PullResult {
+        let before_pull = last_received();
         let overtaken = || async {
-            while !is_arriving() && self.ask_end(probe).await.is_err() {
-                sleep(CHECK_DELAY).await
-            }
-            if is_arriving() {
-                pending().await
+            loop {
+                let before_probe = last_received();
+                if before_probe != before_pull {
+                    sleep(self.hedge_delay().max(CHECK_DELAY)).await;
+                }
+                match self.ask_end(probe).await {
+                    Ok(_) if last_received() == before_probe => return,
+                    Ok(_) => {}
+                    Err(_) => sleep(CHECK_DELAY).await,
+                }
             }
         };
         let (result, is_repeat, sent) = first_response(self.hedge_delay(), send, overtaken).await;
@@ -191,4 +202,6 @@ const MIN_HEDGE_DELAY: Duration = Duration::from_millis(100);
 const CHECK_DELAY: Duration = Duration::from_millis(600);
 /// The factor by which idle queues are probed less often while there are no recent drops.
 const DELAYS_WITHOUT_DROPS: usize = 4;
+/// Distance alone does not explain a longer round trip.
+const SATURATED_ROUND_TRIP: Duration = Duration::from_secs(1);
 const RECENT: Duration = Duration::from_secs(10);

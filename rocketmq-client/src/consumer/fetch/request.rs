@@ -158,24 +158,16 @@ impl<'a> PullTarget<'a> {
         mut link: Link<'_>,
         on_overtaken: impl FnOnce(),
     ) -> PullResult {
-        // A probe queues behind a response on the shared connection, but overtakes a long one on any other.
         let dedicated = if let Link::Dedicated(lease) = link { Some(lease.transport()) } else { None };
         let last_received = || dedicated?.last_received(&self.peer);
-        let before = last_received();
-        let is_arriving = || last_received() != before;
         let send = || self.send_once(request.clone(), options, mem::replace(&mut link, Link::Shared));
         let on_overtaken = || {
             // The missing response may have reported an offset reset.
             self.queue.update(|state| state.stored.watch(Instant::now()));
             on_overtaken();
         };
-        self.queue
-            .fetcher
-            .client
-            .for_consumers
-            .dropped
-            .repeat(send, &|| self.probe(), is_arriving, on_overtaken)
-            .await
+        let dropped = &self.queue.fetcher.client.for_consumers.dropped;
+        dropped.repeat(send, &|| self.probe(), last_received, on_overtaken).await
     }
 
     /// Queries the queue's end offset, on the shared connection.

@@ -195,6 +195,8 @@ impl<'a> Pipeline<'a> {
         }
         match self.share.as_ref()?.ask(self.in_flight.len()) {
             Offer::Free(lease) => return Some(lease),
+            // More connections would only take bandwidth from the heartbeats.
+            Offer::New(_) if self.target.queue.fetcher.client.for_consumers.dropped.is_saturated() => {}
             Offer::New(opening) => identity::check_opening(self.target, opening),
             Offer::Nothing => {}
         }
