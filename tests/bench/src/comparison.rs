@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::{
-    ClientOptions, Load, Measurement, Result, broker::Broker, jvm::Jvms, messages, metric::Metric,
+    ClientOptions, Load, Measurement, Result, broker::Broker, cores, jvm::Jvms, messages, metric::Metric,
     network::Scenario, program::ClientProgram, quartiles::Quartiles, server::Backend, servers::Server,
     syscalls::SyscallCounter,
 };
@@ -54,6 +54,10 @@ pub(crate) enum Part {
     Consumers,
     /// The time from send to receipt at a low rate.
     Receipts,
+    /// The consumers with stored messages, on another core than Apache's broker.
+    PinnedConsumers,
+    /// The producers, on another core than Apache's broker.
+    PinnedProducers,
     /// Clients that reach Apache's broker through a relay with a delay.
     Network(Scenario),
 }
@@ -65,6 +69,10 @@ impl Part {
             Self::Network(scenario) => format!("{scenario:?}"),
             part => format!("{part:?}"),
         }
+    }
+
+    pub(crate) const fn is_pinned(self) -> bool {
+        matches!(self, Self::PinnedConsumers | Self::PinnedProducers)
     }
 }
 
@@ -126,9 +134,10 @@ impl Comparison {
             | Part::Compression
             | Part::Ordered
             | Part::Transactions
-            | Part::SystemCalls => Backend::Apache,
+            | Part::SystemCalls
+            | Part::PinnedProducers => Backend::Apache,
             Part::EmbeddedBroker => Backend::Embedded,
-            Part::Consumers | Part::Receipts => Backend::Stored,
+            Part::Consumers | Part::Receipts | Part::PinnedConsumers => Backend::Stored,
             Part::Network(_) => Backend::Relayed,
             _ => Backend::Neutral,
         }
@@ -137,14 +146,14 @@ impl Comparison {
     /// Warms the broker and Java's clients up, and runs all rounds. `rate` limits the requests per second.
     ///
     /// A run that fails is added to `failures` and has no measurement. A client that keeps failing is given
-    /// up.
+    /// up. The comparison itself fails only if its processes cannot be pinned.
     pub(crate) fn run(
         &self,
         server: &Server,
         jvms: &mut Jvms,
         rate: Option<u64>,
         failures: &mut Vec<String>,
-    ) -> Rounds {
+    ) -> Result<Rounds> {
         if let Err(error) = self.warm_up_broker(server, jvms, rate) {
             failures.push(format!("{self}: the warm-up of the broker: {error}"));
         }
@@ -152,9 +161,20 @@ impl Comparison {
             eprintln!("bench: {}: {error}", client.name);
             failures.push(format!("{self}: `{}`: {error}", client.name));
         };
-        for client in self.clients.iter().filter(|client| client.program.java_role.is_some()) {
-            self.with_options(server, client, rate, |options| jvms.warm_up(&client.program, &options))
-                .unwrap_or_else(|error| report(client, error));
+        let mut warm_up_java = |jvms: &mut Jvms| {
+            for client in self.clients.iter().filter(|client| client.program.java_role.is_some()) {
+                self.with_options(server, client, rate, |options| jvms.warm_up(&client.program, &options))
+                    .unwrap_or_else(|error| report(client, error));
+            }
+        };
+        warm_up_java(jvms);
+        if self.part.is_pinned() {
+            let [of_servers, of_clients] = cores::two()?;
+            for process in server.broker()?.cluster.process_ids() {
+                cores::pin(process, of_servers)?;
+            }
+            jvms.pin_clients(of_clients)?;
+            warm_up_java(jvms);
         }
         let mut measurements: Vec<Vec<Option<_>>> = Vec::new();
         for _ in 0..self.rounds {
@@ -175,7 +195,7 @@ impl Comparison {
             measurements.push(round.collect());
         }
         let clients = self.clients.iter().map(|client| client.name.clone()).collect();
-        Rounds { part: self.part, load: self.load, clients, measurements }
+        Ok(Rounds { part: self.part, load: self.load, clients, measurements })
     }
 
     /// Loads Apache's broker with rounds that are not measured.

@@ -10,7 +10,7 @@ use std::{
 use rocketmq_bench_client::process_cpu_ns;
 
 use crate::{
-    ClientOptions, Measurement, Result,
+    ClientOptions, Measurement, Result, cores,
     metric::JIT,
     process::ClientProcess,
     program::{ClientProgram, option_words},
@@ -20,17 +20,29 @@ use crate::{
 pub(crate) struct Jvms {
     running: HashMap<String, Jvm>,
     warm_up_limit: Duration,
+    /// The core to which all clients are pinned.
+    core: Option<usize>,
 }
 
 struct Jvm {
     process: ClientProcess,
-    /// The role and the server of its last warm-up.
-    client: Option<(&'static str, SocketAddr)>,
+    /// The role, the server and the core of its last warm-up.
+    client: Option<(&'static str, SocketAddr, Option<usize>)>,
 }
 
 impl Jvms {
     pub(crate) fn new(warm_up_limit: Duration) -> Self {
-        Self { running: HashMap::new(), warm_up_limit }
+        Self { running: HashMap::new(), warm_up_limit, core: None }
+    }
+
+    /// Moves the running JVMs to `core`. Later clients start there, in any language.
+    pub(crate) fn pin_clients(&mut self, core: usize) -> Result<()> {
+        self.core = Some(core);
+        self.running.values().try_for_each(|jvm| cores::pin(jvm.process.id(), core))
+    }
+
+    fn placed(&self, program: &ClientProgram) -> ClientProgram {
+        self.core.map_or_else(|| program.clone(), |core| cores::pinned(program, core))
     }
 
     /// Runs a Java client under a load until the code for it is compiled. Starts its JVM if there is none.
@@ -38,10 +50,10 @@ impl Jvms {
         let Some(role) = program.java_role else { return Ok(()) };
         let mut jvm = match self.running.remove(&program.name) {
             Some(jvm) => jvm,
-            None => Jvm { process: ClientProcess::start(&mut program.command())?, client: None },
+            None => Jvm { process: ClientProcess::start(&mut self.placed(program).command())?, client: None },
         };
-        // Another role or connection needs little new code, and another load hardly any.
-        let client = (role, options.server);
+        // Another role, connection or core needs little new code, and another load hardly any.
+        let client = (role, options.server, self.core);
         let (limit, settled_runs, millis) = match jvm.client.replace(client) {
             None => (self.warm_up_limit, SETTLED_RUNS, 1_500),
             Some(last) if last != client => (self.warm_up_limit / 4, SETTLED_RUNS, 1_000),
@@ -71,7 +83,7 @@ impl Jvms {
     /// Runs a client once: in its JVM, or in a new process if it has none. A JVM that fails is replaced for
     /// the next run.
     pub(crate) fn run(&mut self, program: &ClientProgram, options: &ClientOptions) -> Result<Measurement> {
-        let Some(role) = program.java_role else { return program.run(options) };
+        let Some(role) = program.java_role else { return self.placed(program).run(options) };
         if !self.running.contains_key(&program.name) {
             self.warm_up(program, options)?;
         }

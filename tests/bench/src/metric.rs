@@ -19,6 +19,9 @@ pub(crate) const RATE: Metric = metric("requests/s", |of| Some(of.requests as f6
 pub(crate) const CPU: Metric = metric("CPU us/request", |of| {
     Some(per_request(of, of.cpu_ns.saturating_sub(of.jit_ns.unwrap_or(0))) / 1e3)
 });
+/// With the JIT compiler.
+pub(crate) const CORE: Metric =
+    metric("% of a core", |of| Some(of.cpu_ns as f64 * 100.0 / of.wall_ns as f64));
 pub(crate) const BROKER_CPU: Metric =
     metric("broker's CPU us/request", |of| Some(per_request(of, of.broker_cpu_ns?) / 1e3));
 pub(crate) const P50: Metric = metric("p50 us", |of| micros(of.p50_ns));

@@ -8,7 +8,7 @@ use crate::{
         BATCH_LOADS, CONSUMER_LOAD, FEW, LOADS, MANY_PENDING, MOST, ORDERED_LOADS, PRODUCER_LOADS,
         TRANSACTION_LOAD,
     },
-    network,
+    network, pinned,
     program::ClientProgram,
     server::MAX_CONNECTIONS,
     suite::Section,
@@ -22,6 +22,7 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
         Section::Tls => tls(foreign),
         Section::Producers => producers(foreign),
         Section::Consumers => consumers(foreign),
+        Section::Pinned => pinned::plan(foreign),
         Section::Network => network::plan(foreign),
         Section::Groups | Section::Grid | Section::Idle | Section::Trouble | Section::Tools => Vec::new(),
     }

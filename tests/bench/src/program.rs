@@ -88,6 +88,11 @@ impl ClientProgram {
         Self::new("ours", own_path(), &["sender"])
     }
 
+    pub(crate) fn with_first_argument(mut self, argument: &str) -> Self {
+        self.arguments.insert(0, argument.to_owned());
+        self
+    }
+
     /// The same program, started by another with these arguments.
     pub(crate) fn started_by(&self, program: &str, mut arguments: Vec<String>) -> Self {
         arguments.push(self.path.display().to_string());

@@ -19,6 +19,7 @@ use crate::{
 pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[String]) -> String {
     let title = match section {
         Section::Tls => "TLS".to_owned(),
+        Section::Pinned => "A core each".to_owned(),
         Section::Network => "Across a network".to_owned(),
         Section::Grid => "Consumer workloads".to_owned(),
         Section::Idle => "An idle member".to_owned(),
@@ -27,9 +28,12 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
     };
     let jit = match section {
         Section::Transport | Section::Tls => "",
-        Section::Groups | Section::Producers | Section::Consumers | Section::Network | Section::Grid => {
-            "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
-        }
+        Section::Groups
+        | Section::Producers
+        | Section::Consumers
+        | Section::Pinned
+        | Section::Network
+        | Section::Grid => "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n",
         Section::Idle | Section::Trouble | Section::Tools => {
             "Apache's broker ran with only the first tier of the JIT compiler.\n"
         }

@@ -34,7 +34,9 @@ impl Servers {
         let backend = comparison.backend();
         let is_new = self.0.as_ref().is_none_or(|(running, _)| *running != backend);
         let server = self.get(backend)?;
-        if comparison.part == Part::Consumers || backend == Backend::Relayed && is_new {
+        if matches!(comparison.part, Part::Consumers | Part::PinnedConsumers)
+            || backend == Backend::Relayed && is_new
+        {
             server.broker()?.fill(TOPIC, TOPIC_QUEUES, STORED)?;
         }
         if let Part::Network(scenario) = comparison.part {

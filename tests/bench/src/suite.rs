@@ -15,7 +15,7 @@ use crate::{
     foreign::{self, Foreign},
     grid, groups,
     jvm::Jvms,
-    messages, network, plan, plot, report,
+    messages, network, pinned, plan, plot, report,
     server::Backend,
     servers::Servers,
     thresholds::{self, Check, Threshold},
@@ -31,6 +31,7 @@ pub(crate) enum Section {
     Groups,
     Producers,
     Consumers,
+    Pinned,
     Network,
     Grid,
     Idle,
@@ -284,6 +285,11 @@ impl Suite {
             Section::Tls => (report::tls(&rounds), checks),
             Section::Producers => (report::producers(&rounds), checks),
             Section::Consumers => (report::consumers(&rounds), checks),
+            Section::Pinned => {
+                // No other section may get the pinned broker.
+                self.servers.stop();
+                (pinned::text(&rounds), checks)
+            }
             Section::Network => (network::text(&rounds), checks),
             Section::Grid => {
                 self.servers.stop();
@@ -320,8 +326,13 @@ impl Suite {
             comparison.rounds = comparison.rounds.min(self.options.max_rounds(5));
             self.progress(&format!("{} of {count}: {comparison}", done.len() + 1));
             let rate = (comparison.part == Part::Receipts).then_some(messages::RATE);
+            if comparison.part.is_pinned() {
+                // It needs processes that can warm up on all cores, and have no work left from other loads.
+                self.servers.stop();
+                jvms = Jvms::new(self.options.warm_up_limit());
+            }
             let server = self.servers.prepare(&comparison)?;
-            done.push(comparison.run(server, &mut jvms, rate, &mut self.failures));
+            done.push(comparison.run(server, &mut jvms, rate, &mut self.failures)?);
         }
         Ok(done)
     }

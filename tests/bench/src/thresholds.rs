@@ -56,6 +56,7 @@ pub(crate) fn of(section: Section) -> Vec<Threshold> {
         Section::Tls
         | Section::Groups
         | Section::Consumers
+        | Section::Pinned
         | Section::Grid
         | Section::Idle
         | Section::Trouble
