@@ -226,6 +226,14 @@ pub(crate) fn shown(value: Option<Quartiles>) -> String {
     })
 }
 
+/// The lowest and the highest value, if they differ. Empty if it was not measured.
+pub(crate) fn range(value: Option<Quartiles>) -> String {
+    value.map_or_else(String::new, |Quartiles { min, max, .. }| {
+        let [min, max] = [min, max].map(number);
+        if min == max { min } else { format!("{min} to {max}") }
+    })
+}
+
 /// A value with fewer decimals the larger it is.
 pub(crate) fn number(value: f64) -> String {
     let decimals = match value {

@@ -48,14 +48,26 @@ impl WideFigures {
             let rates =
                 |consumer| self.0.get(&(round_trip, consumer)).into_iter().flatten().filter_map(RATE.of);
             let ratio = |to| Quartiles::of(rates(consumer).zip(rates(to)).map(|(rate, other)| rate / other));
-            let figures = [Quartiles::of(rates(consumer)), ratio(JAVA), ratio(GROUP)].map(report::shown);
+            let figures = [
+                report::shown(Quartiles::of(rates(consumer))),
+                report::shown(ratio(JAVA)),
+                report::range(ratio(JAVA)),
+                report::shown(ratio(GROUP)),
+            ];
             [format!("{} ms", round_trip.as_millis()), consumer.title.to_owned()]
                 .into_iter()
                 .chain(figures)
                 .collect()
         });
-        let headings =
-            ["round trip", "consumer", "messages a second", "÷ Java", "÷ group"].map(str::to_owned);
+        let headings = [
+            "round trip",
+            "consumer",
+            "messages a second",
+            "÷ Java",
+            "÷ Java, range of the rounds",
+            "÷ group",
+        ]
+        .map(str::to_owned);
         let table = report::table(&headings, rows);
         if table.is_empty() {
             table
@@ -67,3 +79,20 @@ impl WideFigures {
 
 const JAVA: Consumer = Consumer::new("Java", Kind::Java, PLAIN);
 const GROUP: Consumer = Consumer::new("group", Kind::Group, PLAIN);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_range_of_the_ratio_has_the_worst_and_the_best_round() {
+        let mut figures = WideFigures::default();
+        for (consumer, rounds) in [(JAVA, [100, 50, 80]), (GROUP, [90, 100, 120])] {
+            let rounds =
+                rounds.map(|requests| Measurement { requests, wall_ns: 1, ..Measurement::default() });
+            figures.0.insert((ROUND_TRIP, consumer), rounds.into());
+        }
+        let text = figures.text();
+        assert!(text.contains("| 1.50 [1.20, 1.75] | 0.90 to 2.00 |"), "{text}");
+    }
+}
