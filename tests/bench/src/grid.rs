@@ -6,6 +6,7 @@ mod figures;
 mod picture;
 mod row;
 mod selection;
+mod serve;
 mod servers;
 mod variant;
 mod wide;
@@ -17,13 +18,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(crate) use self::selection::Selection;
 use self::{
     figures::{Figures, Steady},
     row::{Kind, PLAIN, Row, RowProcess},
     servers::{GridServers, RATE, ROUND_TRIP, Shape, Topic},
     variant::Variant,
 };
+pub(crate) use self::{selection::Selection, serve::serve};
 use crate::{Measurement, Result, jvm, thresholds::Check};
 
 /// Over both brokers.

@@ -16,7 +16,7 @@ use tokio::runtime::Builder;
 use crate::{
     Result,
     broker::Broker,
-    messages,
+    grid, messages,
     network::Scenario,
     wire::{TOPIC, TOPIC_QUEUES, decimal, read},
 };
@@ -33,6 +33,9 @@ pub(crate) enum Backend {
     Stored,
     /// The same behind a relay with a round trip of 10 ms.
     Relayed,
+    /// The grid's two brokers with all backlogs, and a proxy. A line of input, such as 50, sets the round
+    /// trip to the brokers in milliseconds.
+    Grid,
 }
 
 /// Serves until standard input ends, so that the server ends with the process that started it, however that
@@ -43,6 +46,7 @@ pub(crate) fn serve(backend: Backend) -> Result<()> {
         Backend::Embedded => serve_embedded(),
         Backend::Apache => serve_apache(&Broker::start(backend)?),
         Backend::Stored | Backend::Relayed => serve_messages(backend),
+        Backend::Grid => grid::serve(),
     }
 }
 
