@@ -22,7 +22,7 @@ use crate::{
 ///
 /// Everything created from a client shares its connections, routes and heartbeats, so a process usually needs
 /// only one client. Consumers fetch messages over a second connection to each broker, so that a backlog does
-/// not delay other responses.
+/// not delay other responses. At a proxy that drops responses, they read a backlog over up to 32 more.
 ///
 /// `Client` is cheap to clone. Producers and consumers keep their client alive. Dropping the last of all
 /// these handles closes the connections and stops the background tasks. Like a [`Producer`](crate::Producer),
@@ -137,7 +137,7 @@ impl Client {
 
     /// Returns the resources in use by requests, including the message bodies kept for retries.
     ///
-    /// The two connections to a broker share one entry.
+    /// All connections to a broker share one entry.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.transport.usage()
@@ -171,11 +171,12 @@ impl ClientBuilder {
     /// shown in the consoles of hosted services. The prefix does not change the protocol.
     /// [`build`](Self::build) rejects other schemes, except for `dns://`.
     ///
-    /// `dns://namesrv.rocketmq:9876` stands for a name server at each address of that name, such as the pods
-    /// of a headless service. The client looks the name up on first use, then every 30 s, and whenever none
-    /// of its servers responds. The previous addresses stay in use until a lookup succeeds. TLS checks the
-    /// name, and not the address. `build` fails if the [`connector`](Self::connector) has no
-    /// [resolver](Connector::resolver), as with SOCKS5. Without the prefix, a name is one server.
+    /// `dns://namesrv.rocketmq:9876` stands for a name server at each IPv4 and each IPv6 address of that
+    /// name, such as the pods of a headless service. The client looks the name up on first use, then every
+    /// 30 s, and whenever none of its servers responds. The previous addresses stay in use until a lookup
+    /// succeeds. TLS checks the name, and not the address. `build` fails if the
+    /// [`connector`](Self::connector) has no [resolver](Connector::resolver), as with SOCKS5. Without the
+    /// prefix, a name is one server.
     pub fn namesrv(mut self, list: &str) -> Self {
         self.0.parse_name_servers(list);
         self
