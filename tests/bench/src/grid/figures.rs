@@ -109,7 +109,8 @@ impl Figures {
 
     /// The rate and the CPU time of a variant, divided by Java's.
     pub(super) fn variant_cells(&self, variant: Variant) -> [Cell; 2] {
-        [(RATE, RATE_LIMIT), (CPU, CPU_LIMIT)].map(|(metric, limit)| {
+        let rate_limit = if variant == Variant::Proxy { PROXY_RATE_LIMIT } else { RATE_LIMIT };
+        [(RATE, rate_limit), (CPU, CPU_LIMIT)].map(|(metric, limit)| {
             let value = self.variants.get(&variant).and_then(|rounds| ratio(rounds, metric));
             Cell::new(value, variant.topic(), Some(limit))
         })
@@ -134,7 +135,9 @@ impl Figures {
         let compiler = self.compiler_text();
         let batches = thresholds::table(&[self.batches_to_singles()]);
         let wide = self.wide.text();
-        let limits = format!("The rate must be {RATE_LIMIT}, and the CPU time {CPU_LIMIT}.");
+        let limits = format!(
+            "The rate must be {RATE_LIMIT}, or {PROXY_RATE_LIMIT} behind the proxy. The CPU time must be {CPU_LIMIT}."
+        );
         format!(
             "{INTRODUCTION}\n\n{tables}{wide}## Variants\n\n{limits}\n\n{variants}\n{batches}\n{compiler}\n{METHOD}"
         )
@@ -256,6 +259,8 @@ fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
 }
 
 const RATE_LIMIT: Limit = AtLeast(0.9);
+/// Without its dedicated connections, our consumer has less than twice the rate of Java's.
+const PROXY_RATE_LIMIT: Limit = AtLeast(4.0);
 const CPU_LIMIT: Limit = AtMost(1.0);
 const METHOD: &str = "[The method](../src/grid/method.md) describes each workload and variant.\n";
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
