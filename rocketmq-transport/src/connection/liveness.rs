@@ -4,20 +4,20 @@
 //! channel read them to decide whether the connection is idle, silent or stalled. [`Liveness`] has one part
 //! for each job, and the parts change independently.
 //!
-//! No value synchronises other memory, so all accesses are `Relaxed`, except those of [`SocketChecks::done`].
+//! Most accesses are `Relaxed`: a timer that reads an old value acts as if the event had come a moment later.
+//! Only the results of [`SocketChecks`] are `Release` and `Acquire`, because they promise that everything
+//! which the reader has recorded before is visible.
 
-use std::{
-    pin::pin,
-    sync::atomic::{
-        AtomicBool, AtomicI32, AtomicU64,
-        Ordering::{Acquire, Relaxed, Release},
-    },
-    time::Duration,
-};
+use std::{pin::pin, time::Duration};
 
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
+};
+
+use crate::core::sync::atomic::{
+    AtomicBool, AtomicI32, AtomicU64,
+    Ordering::{Acquire, Relaxed, Release},
 };
 
 #[derive(Debug)]
@@ -299,7 +299,9 @@ pub(crate) struct SocketChecks {
     /// the `Acquire` in [`catch_up`](Self::catch_up).
     done: AtomicU64,
     on_done: Notify,
-    last_empty: Timestamp,
+    /// In nanoseconds since `opened`. Its `Release` publishes the [`Reads`] up to that time. Otherwise a
+    /// timer could see the empty socket but not what was read from it, and take the peer for silent.
+    last_empty: AtomicU64,
 }
 
 impl SocketChecks {
@@ -310,7 +312,7 @@ impl SocketChecks {
             on_request: Notify::new(),
             done: AtomicU64::new(0),
             on_done: Notify::new(),
-            last_empty: Timestamp::default(),
+            last_empty: AtomicU64::new(0),
         }
     }
 
@@ -364,12 +366,12 @@ impl SocketChecks {
     }
 
     pub(crate) fn mark_empty(&self, now: Instant) {
-        self.last_empty.set(self.opened, now);
+        self.last_empty.store(self.opened.nanos_until(now), Release);
     }
 
     /// When a check last found the socket empty, or when the connection opened if none has.
     pub(crate) fn last_empty(&self) -> Instant {
-        self.last_empty.get(self.opened)
+        self.opened.after(self.last_empty.load(Acquire))
     }
 }
 
@@ -381,7 +383,7 @@ impl PeerVersion {
     /// Below every version, so that the first one is higher.
     const UNKNOWN: i32 = -1;
 
-    const fn new() -> Self {
+    fn new() -> Self {
         Self(AtomicI32::new(Self::UNKNOWN))
     }
 
@@ -476,7 +478,31 @@ const QUIET: Duration = Duration::from_millis(500);
 /// How long a connection that is never quiet retains the memory of a burst.
 const MAX_RETAINED: Duration = Duration::from_secs(30);
 
-#[cfg(test)]
+#[cfg(all(test, rocketmq_loom))]
+mod models {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_timer_that_sees_the_empty_socket_sees_what_was_read_from_it() {
+        loom::model(|| {
+            let liveness = Arc::new(Liveness::new(Instant::now()));
+            let now = liveness.opened() + Duration::from_secs(1);
+            let of_reader = Arc::clone(&liveness);
+            let reader = loom::thread::spawn(move || {
+                of_reader.reads.mark_partial(now);
+                of_reader.checks.mark_empty(now);
+            });
+            if liveness.checks.last_empty() == now {
+                assert_eq!(liveness.reads.last_progress(), Some(now));
+            }
+            reader.join().unwrap();
+        });
+    }
+}
+
+#[cfg(all(test, not(rocketmq_loom)))]
 mod tests {
     use super::*;
 
