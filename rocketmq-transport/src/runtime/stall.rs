@@ -21,8 +21,8 @@ use crate::core::sync::Mutex;
 /// shorter than it was. Without requests, no timer is set.
 #[derive(Debug, Default)]
 pub(crate) struct StallMeter {
-    /// Whether a check is due, for requests to read without the lock. It is only written under the lock,
-    /// hence `Relaxed`.
+    /// Whether a check is due, for requests to read without the lock. `Relaxed`, because it is only written
+    /// under the lock, and the lock of `is_needed` orders it with new requests.
     is_watching: AtomicBool,
     began: Notify,
     checks: Mutex<Checks>,
@@ -53,6 +53,8 @@ impl StallMeter {
 
     /// After each call to [`watch`](Self::watch), checks in periodically while `is_needed` returns `true`.
     /// Call [`rest`](Self::rest) after dropping this future.
+    ///
+    /// If `is_needed` looks for requests, it must take a lock that each of them has taken before its `watch`.
     pub(crate) async fn run(&self, is_needed: impl Fn() -> bool) -> ! {
         loop {
             self.began.notified().await;

@@ -88,7 +88,8 @@ pub(crate) struct ConsumerMonitor {
 #[derive(Debug, Default)]
 struct RunError {
     error: Mutex<Option<ReceiveError>>,
-    /// Saves each receive the lock. It is only changed under that lock.
+    /// Saves each receive the lock. It is only changed under that lock. `Relaxed`: if a receive reads a stale
+    /// value, the next one clears the error.
     is_set: AtomicBool,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Subscription {
     /// The language of the filter.
     expression_type: &'static str,
     sharing: Sharing,
-    /// Whether the consumer was closed.
+    /// Whether the consumer was closed. `Relaxed`, because it guards no other memory.
     is_closed: AtomicBool,
     /// The heartbeats in flight that register the consumer's group.
     heartbeats: TaskTracker,

@@ -24,6 +24,7 @@ pub(crate) struct ProxyDenials {
     /// Since when each topic has been denied. `None` until the producer has stored a message.
     since: Mutex<Option<BTreeMap<Arc<str>, Instant>>>,
     /// Whether `since` is an empty map. It saves each send the lock, and is only changed under that lock.
+    /// `Relaxed`: a send that reads a stale value counts as stored just before the denial.
     is_clear: AtomicBool,
 }
 

@@ -63,7 +63,8 @@ pub(crate) struct Input {
     kind: InputKind,
     /// Cancelled by [`drain`](Self::drain).
     draining: CancellationToken,
-    /// Whether a worker has seen the end of the file.
+    /// Whether a worker has seen the end of the file. `Relaxed`: a stale value only starts a needless drain,
+    /// and [`drained`](Self::drained) reads it with `taken` after the workers have ended.
     is_exhausted: AtomicBool,
     pacer: Option<Mutex<Pacer>>,
 }
