@@ -80,6 +80,15 @@ async fn a_time_without_a_zone_is_local() {
 }
 
 #[tokio::test]
+async fn an_unknown_time_zone_is_not_silently_taken_for_utc() {
+    let line = format!("2026-12-01 18:00:00,250 {LINE}");
+    let output = command(["explain", &line]).env("TZ", "Asia/Nowhere").output().await;
+    let output = ProcessOutput::from(output.unwrap());
+    let warns = output.err.contains("read as UTC: the TZ variable is not a known time zone");
+    assert!(warns && output.out.contains("2026-12-01T18:00:00.250Z"), "{output:?}");
+}
+
+#[tokio::test]
 async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
     let folded = LINE.replace("send failed", "40 more requests failed like this one");
     let log = [

@@ -1,6 +1,6 @@
 //! `rmq doctor`.
 
-use std::{process::ExitCode, sync::Arc, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
 use indicatif::ProgressBar;
@@ -8,9 +8,8 @@ use rocketmq_client::cli::{
     advice::Advice,
     doctor::{Check, CheckStatus, DoctorOptions, diagnose},
 };
-use rocketmq_transport::{Peer, Resolver, Resolving};
+use rocketmq_transport::{Connector as _, TcpConnector};
 use serde::Serialize;
-use tokio::net::lookup_host;
 
 use crate::{
     connect::{self, args::ConnectArgs},
@@ -86,7 +85,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
         connect,
     } = args;
     let builder = connect::builder(&connect)?;
-    let resolver = connect.network.socks5.is_none().then(|| Arc::new(SystemResolver) as Arc<dyn Resolver>);
+    let resolver = TcpConnector::new().resolver().filter(|_| connect.network.socks5.is_none());
     // It is drawn only on a terminal.
     let spinner = ProgressBar::new_spinner().with_message(match group {
         Some(_) => format!("checking; a group with a problem is watched for {watch:?}"),
@@ -172,14 +171,5 @@ impl<'a> StepReport<'a> {
             _ => detail.clone(),
         };
         Self { subject, step, status, elapsed_us: micros(*elapsed), detail, finding, remedy }
-    }
-}
-
-#[derive(Debug)]
-struct SystemResolver;
-
-impl Resolver for SystemResolver {
-    fn resolve<'a>(&'a self, peer: &'a Peer) -> Resolving<'a> {
-        Box::pin(async move { Ok(lookup_host((peer.host(), peer.port())).await?.collect()) })
     }
 }

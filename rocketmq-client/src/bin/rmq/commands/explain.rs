@@ -24,6 +24,7 @@ use tokio::{signal, task, time::sleep};
 
 use crate::{
     error::{CommandError, INCOMPLETE},
+    input::time::local_zone,
     output::{OutputFormat, stderr, stdout},
 };
 
@@ -72,6 +73,9 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<ExitCode, CommandError> {
     }
     for input in &inputs {
         source::check(input).map_err(|error| CommandError::usage(unreadable(input, &error)))?;
+    }
+    if let Err(reason) = local_zone() {
+        stderr::print(&format!("warning: times without a zone are read as UTC: {reason}"));
     }
     let analysis = if html.is_some() { LogAnalysis::with_timeline() } else { LogAnalysis::default() };
     let (analysis, code) = read_until_interrupted(inputs, analysis).await?;

@@ -9,7 +9,7 @@ use std::{
 use jiff::{
     Timestamp, ZonedDateTime,
     civil::{Date, DateTime},
-    tz::TimeZone,
+    tz::{self, TimeZone},
 };
 use rocketmq_client::QueuePosition;
 use rocketmq_transport::text::unquote;
@@ -69,7 +69,9 @@ fn time(text: &str) -> Result<SystemTime, &'static str> {
         return number(text);
     }
     if text.contains('[') {
-        return system_time(text.parse::<ZonedDateTime>().map_err(|_| EXPECTED)?.timestamp());
+        let time = text.parse::<ZonedDateTime>();
+        let time = time.map_err(|_| if tz::db().is_definitively_empty() { NO_DATABASE } else { EXPECTED })?;
+        return system_time(time.timestamp());
     }
     // The timestamps of jiff end a day before 9999-12-31T23:59:59Z.
     if let Ok(time) = humantime::parse_rfc3339(text) {
@@ -106,18 +108,28 @@ fn iso_form(text: &str) -> String {
     }
 }
 
+/// The zone of times that are written without one.
+pub(crate) fn local_zone() -> Result<TimeZone, &'static str> {
+    match TimeZone::try_system() {
+        Ok(zone) => Ok(zone),
+        // Many containers have no zone, or no database in which to find even UTC.
+        Err(_) if env::var_os("TZ").is_none_or(|name| name == "UTC" || name == "Etc/UTC") => {
+            Ok(TimeZone::UTC)
+        }
+        Err(_) if tz::db().is_definitively_empty() => Err(
+            "the TZ variable is not a known time zone, because the time zone database (tzdata) is missing",
+        ),
+        Err(_) => Err("the TZ variable is not a known time zone"),
+    }
+}
+
 fn local(text: &str) -> Result<SystemTime, &'static str> {
-    let zone = || match TimeZone::try_system() {
-        Err(_) if env::var_os("TZ").is_some() => Err("the TZ variable is not a known time zone"),
-        // Many containers have no zone.
-        zone => Ok(zone.unwrap_or(TimeZone::UTC)),
-    };
     if let Some(date) = ["%Y-%m-%d", "%Y%m%d"].iter().find_map(|form| Date::strptime(form, text).ok()) {
-        return system_time(date.to_zoned_datetime(zone()?).map_err(|_| EXPECTED)?.timestamp());
+        return system_time(date.to_zoned_datetime(local_zone()?).map_err(|_| EXPECTED)?.timestamp());
     }
     let forms = ["%Y-%m-%dT%H:%M", "%Y-%m-%dT%H:%M:%S%.f", "%Y%m%d%H%M", "%Y%m%d%H%M%S%.f"];
     let time = forms.iter().find_map(|form| DateTime::strptime(form, text).ok()).ok_or(EXPECTED)?;
-    let instant = zone()?.to_ambiguous_timestamp(time);
+    let instant = local_zone()?.to_ambiguous_timestamp(time);
     if instant.is_ambiguous() {
         return Err(
             "the local clock skips or repeats this time; add an offset, as in 2026-10-25T02:30+02:00",
@@ -137,6 +149,8 @@ fn is_digits(text: &str) -> bool {
 
 const EXPECTED: &str = "expected earliest, latest, a valid time such as 2026-05-01T12:00:00+08:00, \
     \"2026-05-01 12:00\", 20260501120000 or -1h, or seconds or milliseconds since 1970";
+const NO_DATABASE: &str = "the time zone database (tzdata) is missing; \
+    write an offset without a name, as in 2026-05-01T12:00:00+08:00";
 const TOO_EARLY: &str = "it is before 1970; a date begins with the four digits of its year";
 
 #[cfg(test)]
