@@ -15,8 +15,8 @@ use std::{
 };
 
 use rocketmq_transport::{
-    Certainty, Connecting, Connector, DialOptions, Peer, Stage, Stream, Transport, TransportConfig,
-    TransportError, TransportErrorKind, WriteReport, test_support::steady_clock,
+    Certainty, Connecting, Connector, DialOptions, Peer, Stage, Stream, Transport, TransportError,
+    TransportErrorKind, WriteReport, test_support::steady_clock,
 };
 use tokio::runtime::{Builder, Runtime};
 
@@ -77,7 +77,8 @@ fn a_connection_opened_during_the_shutdown_of_its_runtime_fails_callers_in_anoth
         let (shutdown_begun, begun) = channel();
         let (dialing, dialed) = channel();
         let connector = OpensAtTheEnd { dialing, begun: Mutex::new(begun) };
-        let builder = Transport::builder(TransportConfig::default()).connector(Arc::new(connector));
+        let settings = config(|config| config.connect_timeout = PATIENCE);
+        let builder = Transport::builder(settings).connector(Arc::new(connector));
         let client = Client::real(builder.build().unwrap());
         let other = runtime(&mut Builder::new_current_thread());
 
@@ -87,7 +88,7 @@ fn a_connection_opened_during_the_shutdown_of_its_runtime_fails_callers_in_anoth
         dialed.recv().unwrap();
         let waiting = other.spawn(async move {
             steady_clock();
-            client.begin(within(SECOND)).await
+            client.begin(within(PATIENCE / 2)).await
         });
         let ending = thread::spawn(move || drop(ending));
         let error = other.block_on(waiting).unwrap().unwrap_err();
@@ -95,7 +96,7 @@ fn a_connection_opened_during_the_shutdown_of_its_runtime_fails_callers_in_anoth
         error
     });
     assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
-    assert!(error.elapsed() < SECOND, "it waited for its deadline: {error}");
+    assert!(error.elapsed() < PATIENCE / 2, "it waited for its deadline: {error}");
 }
 
 /// A task that reports the shutdown of its runtime.

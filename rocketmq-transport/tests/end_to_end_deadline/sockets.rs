@@ -42,7 +42,9 @@ async fn accept(listener: &TcpListener, peer: &Peer) -> ScriptedPeer<TcpStream> 
 
 fn client() -> Client {
     steady_clock();
-    let builder = Transport::builder(TransportConfig::default()).connector(Arc::new(SmallBuffers));
+    // On a slow machine, the rest of an abandoned frame must not take so long that its connection is retired.
+    let settings = config(|config| config.min_silence = 60 * SECOND);
+    let builder = Transport::builder(settings).connector(Arc::new(SmallBuffers));
     Client::real(builder.build().unwrap())
 }
 
