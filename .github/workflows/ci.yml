@@ -23,7 +23,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: [ubuntu-latest, macos-latest, windows-latest]
+        system: [ubuntu-latest, ubuntu-24.04-arm, macos-latest, windows-latest]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 45
     steps:
@@ -64,9 +64,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [tests/run --all, tests/versions/run, tests/soak/run, tests/scripts/week, tests/fuzz/run, tests/mutants/run, tests/scripts/platforms]
+        command: [tests/run --all, tests/versions/run, tests/soak/run, tests/scripts/week, tests/fuzz/run, tests/mutants/run, tests/scripts/platforms wine]
     runs-on: ubuntu-latest
-    container: { image: "rust:trixie", options: --init }
+    # The step `musl` creates namespaces, which Docker allows only with this capability.
+    container: { image: "rust:trixie", options: --init --cap-add SYS_ADMIN }
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v7
@@ -79,6 +80,6 @@ jobs:
           key: ${{ matrix.command }}
           cache-directories: ~/.cache/rocketmq-rust
       - run: tests/run tools
-      - if: matrix.command == 'tests/scripts/platforms'
+      - if: matrix.command == 'tests/scripts/platforms wine'
         run: apt-get install -y --no-install-recommends wine wine64 gcc-mingw-w64-x86-64-win32
       - run: ${{ matrix.command }}
