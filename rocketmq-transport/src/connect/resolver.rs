@@ -53,9 +53,10 @@ impl Resolver for SystemResolver {
     }
 }
 
-/// Whether this is Linux without `file`, as in a root folder that holds only a static program.
+/// Whether this is a program for musl without `file`, as in a root folder that holds nothing else. glibc can
+/// have other sources of names.
 fn is_missing(file: &str) -> bool {
-    cfg!(target_os = "linux") && matches!(Path::new(file).try_exists(), Ok(false))
+    cfg!(target_env = "musl") && matches!(Path::new(file).try_exists(), Ok(false))
 }
 
 const DNS_SETTINGS: &str = "/etc/resolv.conf";
