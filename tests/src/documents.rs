@@ -86,6 +86,7 @@ documents! {
     GroupFigures = "tests/bench/results/groups.md",
     IdleFigures = "tests/bench/results/idle.md",
     NetworkFigures = "tests/bench/results/network.md",
+    PinnedFigures = "tests/bench/results/pinned.md",
     ProducerFigures = "tests/bench/results/producers.md",
     TlsFigures = "tests/bench/results/tls.md",
     ToolFigures = "tests/bench/results/tools.md",
