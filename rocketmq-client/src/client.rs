@@ -409,7 +409,7 @@ impl ClientBuilder {
     ///
     /// **Update the value when you add or remove brokers or queues.** If it still names a removed broker,
     /// sends with that broker's keys fail for `key_hold` after each start, and the other keys move meanwhile.
-    /// The same happens when the topic is used again after an hour without keyed sends.
+    /// The same happens when the client uses the topic again after an idle hour.
     /// If it lacks a writable broker of the first route, or has another count for one, the client ignores it,
     /// with the warning `usual_queues_ignored`.
     ///

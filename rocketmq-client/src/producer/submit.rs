@@ -68,7 +68,9 @@ impl Producer {
     /// batches, and do not need a task each.
     ///
     /// Messages with the same topic and [sharding key](Message::with_sharding_key) are stored in the order in
-    /// which you submit them, even across retries. Messages without one may be stored in any order.
+    /// which you submit them, even across retries. There are a few exceptions, such as delayed messages and
+    /// duplicates, which `docs/reference/producer.md` lists under "Order". Messages without a sharding key
+    /// may be stored in any order.
     ///
     /// **A message is submitted when this future returns `Ok`**, and its `timeout` starts then. Concurrent
     /// calls have no order. [`send`](Self::send) does not wait for submitted messages, and can overtake them.
@@ -76,19 +78,23 @@ impl Producer {
     /// # Backpressure
     ///
     /// The call waits while the producer holds too many unconfirmed bytes, as happens on a slow link or in an
-    /// outage. **This wait has no time limit.** The call also waits for the topic's route if that is not
-    /// cached. If the sharding key has moved to another queue, it waits for that key's earlier messages.
+    /// outage. **This wait has no time limit.**
     ///
-    /// The limit on unconfirmed bytes is the sum of two parts, and never exceeds
-    /// [`max_submitted`](crate::ProducerBuilder::max_submitted):
+    /// The producer limits these bytes, so that it can send each accepted message before its timeout. The
+    /// limit is the sum of two amounts. The first is 32 KiB for each second of `timeout`. The second is the
+    /// number of bytes that brokers have confirmed within the past `timeout / 4`. The limit therefore grows
+    /// with your throughput, but it never exceeds [`max_submitted`](crate::ProducerBuilder::max_submitted).
     ///
-    /// - 32 KiB for each second of `timeout`
-    /// - the bytes that brokers have confirmed recently, within the past `timeout / 4`
+    /// Accepted messages can still time out if the link suddenly slows down, or carries less than about
+    /// 100 kB/s. If brokers respond slowly, the limit can stay too low for the throughput that you need.
+    /// Raise `timeout` in that case.
     ///
-    /// The purpose of the limit is that every accepted message can be sent before its timeout. This works if
-    /// the link carries at least about 100 kB/s and does not suddenly slow down. If slow responses limit your
-    /// throughput, raise `timeout`. All topics share the limit, so one topic's slow brokers can hold up the
-    /// other topics. To prevent that, give each topic its own producer.
+    /// All topics share the limit, so one topic's slow brokers can hold up the other topics. To prevent that,
+    /// give each topic its own producer.
+    ///
+    /// The call can also wait for other reasons. If the topic's route is not cached, it waits up to `timeout`
+    /// for a lookup. If the sharding key has moved to another queue, it waits until that key's earlier
+    /// messages have finished.
     ///
     /// # Batching
     ///
@@ -96,45 +102,59 @@ impl Producer {
     /// to 128 requests in flight.
     ///
     /// For messages with a sharding key, each queue has one batch in flight, and collects new messages in a
-    /// second batch. While the second batch is full, this call waits. A submitted message therefore waits for
-    /// at most one earlier request, and that time counts as [`Stage::Admission`]. Choose a `timeout` of more
-    /// than twice the slowest response time, and a `max_in_flight` of at least the number of queues.
+    /// second batch. While the second batch is full, this call waits.
+    ///
+    /// A submitted message may have to wait for the response to the first batch, and then for its own
+    /// response. Its `timeout` must cover both, so choose more than twice the slowest response time. Errors
+    /// report the first wait as [`Stage::Admission`]. To let all queues send at once, set `max_in_flight` to
+    /// at least the number of queues.
     ///
     /// A large or delayed message needs a batch of its own. With many such messages, throughput may be only
     /// half of what the broker can handle.
     ///
-    /// A background task sends each batch, on the runtime of one of the callers. If that runtime shuts down,
-    /// the task moves to the runtime of another caller with a message in the batch. If there is no such
-    /// runtime, the messages fail with [`SendErrorKind::Interrupted`]. The task keeps running after the
-    /// producer is dropped, and [`shutdown`](Self::shutdown) waits for it.
+    /// A background task sends the batches. It runs on the tokio runtime of one of the callers. If that
+    /// runtime shuts down, the task moves to the runtime of another caller that has a message in the batch.
+    /// If there is no such runtime, the messages fail with [`SendErrorKind::Interrupted`]. The task keeps
+    /// running after the producer is dropped, and [`shutdown`](Self::shutdown) waits for it.
     ///
     /// # The first messages of a topic
     ///
-    /// A compacted topic needs [message keys](Message::with_keys), which are not the same as sharding keys.
-    /// If a message lacks them, the broker normally refuses it. In a batch, however, the broker confirms it
-    /// and never delivers it.
+    /// A producer starts slowly on each topic if your messages have no [message keys](Message::with_keys).
+    /// These are the keys that brokers index, and have nothing to do with sharding keys.
     ///
-    /// At first, the producer cannot tell whether a topic is compacted. So on every topic, it starts by
-    /// sending messages without message keys one per request. `submit` accepts 128 of them at a time, until a
-    /// broker has stored one.
+    /// The reason is that the topic might be compacted, and a compacted topic requires message keys. On such
+    /// a topic, the broker refuses a message without keys if it arrives alone. If it arrives in a batch, the
+    /// broker confirms it but never delivers it. So at first, the producer does not batch messages without
+    /// keys. Once a broker has stored such a message, the producer knows that the topic is not compacted
+    /// there, and starts batching.
     ///
-    /// If these messages have a sharding key, `submit` accepts only one per queue. That lasts until the first
-    /// send to the queue's broker has ended, even in failure.
+    /// At first, `submit` also accepts only a few of these messages at a time:
+    ///
+    /// - Without a sharding key, it accepts 128 messages. This limit is lifted once any broker has stored
+    ///   one.
+    /// - With a sharding key, it accepts one message per queue. This limit is lifted once the first send to
+    ///   that queue's broker has finished, even if it failed.
     ///
     /// # Ordering after a failure
     ///
     /// **If a submitted message fails, its sharding key is paused**, so that no later message overtakes it.
     /// Later messages with that key fail with [`SendErrorKind::KeyPaused`] until you call
-    /// [`resume_key`](Self::resume_key). [`send_in_order`](Self::send_in_order) handles this for a whole
-    /// list. Other keys are not affected. However, once failed messages have paused 65,536 keys of a topic,
-    /// `submit` refuses every key of that topic.
+    /// [`resume_key`](Self::resume_key). If you would rather not resume keys yourself, use
+    /// [`send_in_order`](Self::send_in_order).
     ///
-    /// When a batch is retried, the first copy of each message stays in order. The retry can also store
-    /// [duplicates](crate::Duplicates), which may come after later messages.
+    /// A paused key does not affect other keys. However, once failed messages have paused 65,536 keys of a
+    /// topic, `submit` refuses every key of that topic.
     ///
-    /// If a broker rejects a batch, the producer resends it key by key, and then message by message. It
-    /// pauses only the keys of the messages that are still rejected. Behind a proxy, a FIFO topic accepts
-    /// only one sharding key in each request, so sending is slower there if you use many keys.
+    /// A retry of a batch can store [duplicates](crate::Duplicates), and these may come after later messages.
+    /// If you ignore the duplicates, the messages are still in order.
+    ///
+    /// If a broker rejects a batch, the producer looks for the messages that caused it. It resends each key's
+    /// messages as a separate batch. If the broker also rejects one of these smaller batches, the producer
+    /// resends that batch's messages one by one. In the end, it pauses only the keys of the messages that are
+    /// still rejected.
+    ///
+    /// Behind a proxy, a FIFO topic accepts only one sharding key in each request. Sending is therefore
+    /// slower there if you use many keys.
     ///
     /// # Errors
     ///
@@ -142,14 +162,19 @@ impl Producer {
     /// when the [`PendingSend`] fails.
     ///
     /// The call fails if the message is invalid, its topic has no route, or the producer was shut down. It
-    /// also fails if the sharding key is already paused or selects no queue. **These errors do not pause the
-    /// key.** To keep the order, hold back the key's later messages yourself.
+    /// also fails if no queue can be selected for the sharding key. **These errors do not pause the key.** To
+    /// keep the order, hold back the key's later messages yourself.
     ///
-    /// In a [long outage](Self#while-a-broker-is-down) of a broker, the call accepts only one message at a
-    /// time for that broker's sharding keys, and refuses the others at once. **Such a refusal does pause the
-    /// key**, and [`flush`](Self::flush) reports it. Keys that are paused in this way never block the
-    /// whole topic. The producer remembers up to 65,536 of them per topic. Beyond that, it resumes the key
-    /// that was paused first, and logs the warning `paused_keys_forgotten`.
+    /// The call fails with [`SendErrorKind::KeyPaused`] if the key is already paused.
+    ///
+    /// In a [long outage](Self#while-a-broker-is-down) of a broker, the producer lets only one message wait
+    /// for that broker, provided that another broker works. Meanwhile, it refuses further messages whose
+    /// sharding key belongs to that broker. **Such a refusal does pause the key**, and [`flush`](Self::flush)
+    /// reports it.
+    ///
+    /// Keys paused by these refusals are counted separately from keys paused by failed messages. They never
+    /// make `submit` refuse the whole topic. If a topic has more than 65,536 of them, the producer resumes
+    /// the oldest one, and logs the warning `paused_keys_forgotten`.
     ///
     /// # Cancel safety
     ///
