@@ -45,7 +45,7 @@ async fn messages_are_sent_to_the_queues_of_a_static_topic_and_pulled_from_them(
     assert!(latest.iter().all(|(_, offset)| *offset == 3), "{latest:?}");
 
     let consumer = client.pull_consumer("static-readers", "static").start(QueuePosition::Earliest);
-    let consumer = consumer.build().expect("valid settings");
+    let consumer = consumer.commit_interval(Duration::MAX).build().expect("valid settings");
     let mut received = BTreeSet::new();
     for _ in 0..sent.len() {
         let message = timeout(BUDGET, consumer.receive()).await.expect("in time").expect("a message");
