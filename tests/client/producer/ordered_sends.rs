@@ -302,7 +302,9 @@ fn the_end_of_a_runtime_fails_its_lines_and_leaves_the_producer_usable() {
 async fn a_topic_with_too_many_paused_keys_accepts_no_message() {
     let producer = broker(|_, _| answer(2, "busy")).0.producer().attempts(1).build().unwrap();
     for key in 0..65_536 {
-        drop(producer.submit(message().with_sharding_key(key.to_string()).unwrap()).await.unwrap());
+        // Without message keys, each would need a request of its own, since the broker stores none.
+        let message = message().with_keys(["key"]).with_sharding_key(key.to_string()).unwrap();
+        drop(producer.submit(message).await.unwrap());
     }
     sleep(3_000 * MS).await;
     assert_eq!(producer.submit(keyed("a1")).await.unwrap_err().code_id(), "RMQ-C23");
