@@ -216,3 +216,6 @@ const PROBE_GRACE: Duration = Duration::from_millis(100);
 const CATCH_UP: Duration = Duration::from_secs(30);
 /// The pause between probes whose failure the application sees, while no route shows a recovery.
 const COSTLY_PROBE_PAUSE: Duration = Duration::from_mins(3);
+
+#[cfg(test)]
+mod tests;

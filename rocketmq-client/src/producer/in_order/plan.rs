@@ -79,3 +79,41 @@ impl Plan {
         Self { order, first_of_topics }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AutoBatch, Client, Delay};
+
+    /// A message for each letter, which is its key. A capital stands for a delayed message of the same key.
+    fn messages(keys: &str) -> Vec<Message> {
+        let message = |key: char| {
+            let message = Message::new("orders", "body").with_sharding_key(key.to_lowercase().to_string());
+            let message = message.expect("a valid key");
+            if key.is_uppercase() { message.with_delay(Delay::Level(1)) } else { message }
+        };
+        keys.chars().map(message).collect()
+    }
+
+    /// The `keys` of [`messages`] in the order of submission.
+    async fn planned(limits: AutoBatch, keys: &str) -> String {
+        let client = Client::builder().namesrv("127.0.0.1:9876").build().expect("valid settings");
+        let producer = client.producer("shop").auto_batch(limits).build().expect("valid settings");
+        let plan = Plan::new(&producer.0, &messages(keys)).await;
+        plan.order.iter().map(|index| &keys[*index..=*index]).collect()
+    }
+
+    #[tokio::test]
+    async fn a_turn_lasts_for_one_full_batch() {
+        let (default, size) = (AutoBatch::default(), batch::size_bound(&messages("a")[0]));
+        for limits in [default.with_max_messages(3), default.with_max_bytes(3 * size)] {
+            assert_eq!(planned(limits, "aaaaaaabbbbb").await, "aaabbbaaabba", "{limits:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_message_that_cannot_share_a_batch_waits_for_a_round_only_behind_its_own_key() {
+        assert_eq!(planned(AutoBatch::default(), "aAb").await, "abA");
+        assert_eq!(planned(AutoBatch::default(), "Ab").await, "Ab");
+    }
+}

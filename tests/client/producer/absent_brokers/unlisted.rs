@@ -1,5 +1,6 @@
 //! A master that still runs while the name server does not list it, as after a restart of the name server.
 
+use rocketmq_client::SendErrorKind;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -82,4 +83,21 @@ async fn a_master_that_was_dropped_for_its_silence_is_absent_although_it_accepts
     producer.send(keyed(1)).await.unwrap_err();
     sleep(100 * MS).await;
     assert_absent(&producer.send(keyed(1)).await.unwrap_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn submit_refuses_its_keys_once_it_has_long_lacked_durability() {
+    let servers = Servers::new(route("abc"));
+    servers.network.peer("b:1", |_, number| if number == 0 { STORED } else { Reply::Stored(MS, 11) });
+    let producer = servers.network.producer().build().unwrap();
+    producer.send(keyed(1)).await.unwrap();
+    servers.list(route("ac")).await;
+    for _ in 0..10 {
+        producer.send(keyed(1)).await.unwrap_err();
+    }
+    sleep(200 * MS).await;
+    let _waiting = producer.submit(keyed(1)).await.unwrap();
+    let error = producer.submit(keyed(4)).await.unwrap_err();
+    assert!(matches!(error.kind(), SendErrorKind::AwaitingDurability { .. }), "{error}");
+    assert_eq!(producer.submit(keyed(0)).await.unwrap().await.unwrap().broker(), "a");
 }
