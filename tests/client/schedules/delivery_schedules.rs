@@ -82,6 +82,11 @@ fn a_start_in_doubt_is_stored_before_it_returns() {
 }
 
 #[test]
+fn an_earlier_start_that_another_member_stores_late_explains_a_rewind() {
+    check([Schedule::random(Kind::Group, 364, &Hazard::of(364))]);
+}
+
+#[test]
 #[ignore = "long: tests/run series has it"]
 fn a_pull_consumer_keeps_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pull);

@@ -7,7 +7,8 @@
 //!
 //! The accepted causes depend on how the message is redelivered:
 //!
-//! - To a consumer that kept its queue: an operator, or the handler's timeout.
+//! - To a consumer that kept its queue: an operator, the handler's timeout, or an earlier start offset that
+//!   another member of a new group stored late.
 //! - Through POP: an operator, a crash, the network or an outage; or the message's own handler, if it was too
 //!   slow for a shutdown.
 //! - To the queue's next owner, or as another record: also handlers that were too slow for a hand-over, or an
@@ -67,7 +68,15 @@ impl Delivery {
                 incidents.at(&place, since).rfind(|it| it.from <= until && causes.contains(&it.cause))?;
             Some(incident.cause)
         };
-        brokers.custodies.of(brokers.log[self.record].message).iter().find_map(cause_in)
+        let is_before_rewind = |custody: &Custody| {
+            let Handling::Fetched(record) = custody.how else { return false };
+            first_fetch_of_late_start(record, brokers).is_some_and(|rewind| {
+                custody.from < rewind && (!is_same_record || (record == self.record && earlier.at <= rewind))
+            })
+        };
+        let custodies = brokers.custodies.of(brokers.log[self.record].message);
+        let cause = custodies.iter().find_map(cause_in);
+        cause.or_else(|| custodies.iter().any(is_before_rewind).then_some(Cause::NewGroup))
     }
 
     fn possible_causes(&self, earlier: &Self, place: &Place, incidents: &Incidents) -> &'static [Cause] {
@@ -90,6 +99,18 @@ impl Delivery {
             &[Operator, Crash, Network, OrphanedLock, Outage, SlowHandler, Database]
         }
     }
+}
+
+/// When a consumer first fetched a record before `record` that only a late start offset gave to the group.
+/// The queue's owner cannot tell such an offset from a reset, so it goes back.
+fn first_fetch_of_late_start(record: usize, brokers: &Brokers) -> Option<Instant> {
+    let queue = &brokers.log[record].queue;
+    (0..record).filter(|&before| brokers.log[before].queue == *queue).find_map(|before| {
+        let custodies = brokers.custodies.of(brokers.log[before].message);
+        let first = |how| custodies.iter().find(|it| it.how == how).map(|it| it.from);
+        let stored = first(Handling::StartedAgain(before))?;
+        first(Handling::Fetched(before)).filter(|&fetched| fetched >= stored)
+    })
 }
 
 /// The default handler timeout of pull and group consumers.
