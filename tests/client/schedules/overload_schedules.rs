@@ -74,6 +74,11 @@ fn each_kind_of_send_keeps_the_rules_in_any_overload() {
 }
 
 #[test]
+fn the_silence_of_a_broker_counts_from_a_request_that_was_on_its_way() {
+    check([Schedule::random(1_282)]);
+}
+
+#[test]
 fn each_kind_of_send_keeps_the_rules_under_any_workload() {
     check(seeds(16).map(Workload::random_schedule));
 }

@@ -128,11 +128,13 @@ impl Judge<'_> {
             && of_key.any(|it| it.result.is_err() && it.rank < call.rank && it.ended == call.ended)
     }
 
-    /// Whether `call` was refused while its key's broker had been frozen beyond the timeout and 10 s.
+    /// Whether `call` was refused while its key's broker had been silent beyond the timeout and 10 s.
     fn meets_long_outage(&self, call: &Call) -> bool {
         let schedule = self.schedule;
         let patience = schedule.timeout.max(Duration::from_secs(10));
-        let long_outage = schedule.begins() + patience..schedule.ends() + schedule.round_trip;
+        // The first unanswered request may already be on its way when the broker freezes.
+        let silent_since = schedule.begins() - schedule.round_trip / 2;
+        let long_outage = silent_since + patience..schedule.ends() + schedule.round_trip;
         (schedule.kind, schedule.trouble) == (Kind::SubmitWithKeys, Trouble::OneFrozen)
             && call.result.as_ref().is_err_and(|error| error.code_id() == "RMQ-C31")
             && long_outage.contains(&call.ended)
