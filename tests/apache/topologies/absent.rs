@@ -141,7 +141,8 @@ async fn only_one_send_waits_for_a_broker_that_has_been_frozen_for_longer_than_t
     let before = stored(queues(&producer, topic, BUDGET).await);
 
     cluster.freeze(Member::Broker(1)).expect("a running process");
-    let first = queues(&producer, topic, 2 * OUTAGE_TIMEOUT).await;
+    // The silence begins after the deadline is set, so a timeout of 10 s would end just too early.
+    let first = queues(&producer, topic, 3 * OUTAGE_TIMEOUT).await;
     let second = queues(&producer, topic, OUTAGE_TIMEOUT).await;
     cluster.thaw(Member::Broker(1)).expect("a frozen process");
 
